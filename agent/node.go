@@ -18,6 +18,7 @@ import (
 	"orch/agent/cluster/snapshot"
 	"orch/agent/cluster/statehash"
 	"orch/agent/control"
+	"orch/agent/control/probe"
 	"orch/agent/host/handover"
 	"orch/agent/host/watchdog"
 	"orch/agent/images"
@@ -208,7 +209,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 		ListensOnLoopback: listenerDetector(eng, m.Identity.ClusterID, (*engine.Docker).ListensOnLoopback),
 		ListensOnNetwork:  listenerDetector(eng, m.Identity.ClusterID, (*engine.Docker).ListensOnNetwork),
 
-		DialAddr: n.rowAddr, Dial: control.DialWith(n.monitor.Dial),
+		DialAddr: n.rowAddr, Dial: probe.DialWith(n.monitor.Dial),
 		Unseal: m.Keyring.Unseal, Exec: n.exec.HealthCommandRunner(m.Keyring.Unseal),
 	}, m.Views.Store, leaderOnlyProposer{m.Proposer}, m.Gossip, m.Peers, raftVoters{m.Views.Raft})
 }

@@ -13,6 +13,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/cluster/auth"
 	"orch/agent/control"
+	"orch/agent/control/probe"
 	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
@@ -285,7 +286,7 @@ func (p *Peers) probe(ctx context.Context, id string, row fsm.Container, check c
 	}
 	v, err := c.Probe(ctx, api.RowRef{Service: row.Service, Number: row.Number, Generation: row.Generation, Check: string(check)})
 	if err == nil && !v.Healthy {
-		err = &control.Unhealthy{Reason: v.Reason, Code: v.Code.OrParsed(fsm.TextOfProbe, v.Reason),
+		err = &probe.Unhealthy{Reason: v.Reason, Code: v.Code.OrParsed(fsm.TextOfProbe, v.Reason),
 			Silent: v.Silent, Refused: v.Refused}
 	}
 	return err

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"orch/agent/control/health"
+	"orch/agent/control/probe"
 	"orch/fsm"
 )
 
@@ -73,8 +74,8 @@ func (c *Control) runHealthTrial(ctx context.Context, v *fsm.State, row fsm.Cont
 
 	err := c.checkHealth(ctx, v, passed, sv)
 	// Some failures are tolerated, but only as long as the check has never passed.
-	unhealthy, failed := errors.AsType[*Unhealthy](err)
-	if failed && (unhealthy.defaultPathMissing || health.HasOptionalCommand(s)) {
+	unhealthy, failed := errors.AsType[*probe.Unhealthy](err)
+	if failed && (unhealthy.DefaultPathMissing || health.HasOptionalCommand(s)) {
 		if failedBefore, _ := isCheckFailure(c.checkHealth(ctx, v, row, sv)); failedBefore {
 			err = nil
 		}

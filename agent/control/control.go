@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"orch/agent/control/probe"
 	"orch/fsm"
 )
 
@@ -70,7 +71,7 @@ type Peers interface {
 	// says so.
 	Report(ctx context.Context, node string) (Report, error)
 	// ProbeFrom asks a node to run the health check of a row. It returns nil if the row is healthy
-	// and an *Unhealthy if it is not. Any other error means that the result is unknown.
+	// and a *probe.Unhealthy if it is not. Any other error means that the result is unknown.
 	ProbeFrom(ctx context.Context, node string, row fsm.Container) error
 }
 
@@ -149,7 +150,7 @@ type Control struct {
 	members  Members
 	peers    Peers
 	voters   Voters
-	prober   *prober
+	prober   *probe.Prober
 	metrics  *metrics
 	leading  atomic.Bool
 	suspects chan rowKey
@@ -169,7 +170,7 @@ func New(cfg Config, views Views, prop Proposer, members Members, peers Peers, v
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	return &Control{
 		cfg: cfg, views: views, proposer: prop, members: members, peers: peers, voters: voters,
-		prober: newProber(cfg.Dial), metrics: newMetrics(cfg.Registry), suspects: make(chan rowKey, maxSuspects),
+		prober: probe.New(cfg.Dial), metrics: newMetrics(cfg.Registry), suspects: make(chan rowKey, maxSuspects),
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"orch/agent/control/probe"
 	"orch/fsm"
 )
 
@@ -165,8 +166,8 @@ func (c *fakeCluster) ProbeFrom(ctx context.Context, id string, row fsm.Containe
 		return errAPIDown
 	}
 	owner := c.newControl(id)
-	defer owner.prober.close()
-	owner.prober = newProber(c.net.dialLocal)
+	defer owner.prober.Close()
+	owner.prober = probe.New(c.net.dialLocal)
 	return owner.Probe(ctx, row)
 }
 

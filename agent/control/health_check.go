@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"orch/agent/control/health"
+	"orch/agent/control/probe"
 	"orch/fsm"
 )
 
@@ -35,7 +36,7 @@ type ExecResult struct {
 }
 
 // checkHealth runs the health check of a row's build once. It returns nil if the row is healthy and
-// an *Unhealthy if it is not. Any other error means that the result is unknown.
+// a *probe.Unhealthy if it is not. Any other error means that the result is unknown.
 func (c *Control) checkHealth(ctx context.Context, v *fsm.State, row fsm.Container, sv fsm.Service) error {
 	s := sv.SpecOf(row)
 	n, _ := v.Node(row.Node)
@@ -55,7 +56,7 @@ func (c *Control) checkHealth(ctx context.Context, v *fsm.State, row fsm.Contain
 		}
 
 		err := c.probeHealthPort(ctx, v, row, sv, s)
-		if unhealthy := (*Unhealthy)(nil); errors.As(err, &unhealthy) {
+		if unhealthy := (*probe.Unhealthy)(nil); errors.As(err, &unhealthy) {
 			unhealthy.Code, unhealthy.Reason = fsm.CauseFallback, "health.fallback: "+unhealthy.Reason
 		}
 
@@ -100,7 +101,7 @@ func unlessCanceled(ctx context.Context, result error) error {
 	return result
 }
 
-// failure returns an *Unhealthy if the command, which messages call name, has failed.
+// failure returns a *probe.Unhealthy if the command, which messages call name, has failed.
 func (result ExecResult) failure(name string, timeout time.Duration) error {
 	reason := ""
 	switch {
@@ -115,8 +116,8 @@ func (result ExecResult) failure(name string, timeout time.Duration) error {
 		reason += ": " + output
 	}
 
-	return &Unhealthy{Reason: reason, Code: health.CauseOfExit(result.Code, result.Output),
-		Silent: result.Late, responded: !result.Late}
+	return &probe.Unhealthy{Reason: reason, Code: health.CauseOfExit(result.Code, result.Output),
+		Silent: result.Late, Responded: !result.Late}
 }
 
 // lastLines joins as many whole lines from the end of a command's output as fit into a reason.
@@ -140,9 +141,9 @@ func (c *Control) probeFromOwner(ctx context.Context, row fsm.Container, sv fsm.
 	ctx, cancel := context.WithTimeout(ctx, c.probeTimeout(sv.SpecOf(row))+margin)
 	defer cancel()
 	err := c.peers.ProbeFrom(ctx, row.Node, row)
-	if unhealthy, ok := errors.AsType[*Unhealthy](err); ok {
-		return &Unhealthy{Reason: unhealthy.Reason, Code: unhealthy.Code, Silent: unhealthy.Silent,
-			Refused: unhealthy.Refused, responded: !unhealthy.Silent && !unhealthy.Refused}
+	if unhealthy, ok := errors.AsType[*probe.Unhealthy](err); ok {
+		return &probe.Unhealthy{Reason: unhealthy.Reason, Code: unhealthy.Code, Silent: unhealthy.Silent,
+			Refused: unhealthy.Refused, Responded: !unhealthy.Silent && !unhealthy.Refused}
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", errProbeUnavailable, err)
@@ -151,7 +152,7 @@ func (c *Control) probeFromOwner(ctx context.Context, row fsm.Container, sv fsm.
 }
 
 // Probe runs the health check of a row on this node on behalf of the leader. It returns nil if the
-// row is healthy and an *Unhealthy if it is not. Any other error means that the result is unknown.
+// row is healthy and a *probe.Unhealthy if it is not. Any other error means that the result is unknown.
 func (c *Control) Probe(ctx context.Context, row fsm.Container) error {
 	v := c.views.View()
 	sv, ok := v.Service(row.Service)
@@ -163,7 +164,7 @@ func (c *Control) Probe(ctx context.Context, row fsm.Container) error {
 
 // ignoreMissingDefaultPath treats a 404 for the default health path as healthy.
 func ignoreMissingDefaultPath(err error) error {
-	if unhealthy := (*Unhealthy)(nil); errors.As(err, &unhealthy) && unhealthy.defaultPathMissing {
+	if unhealthy := (*probe.Unhealthy)(nil); errors.As(err, &unhealthy) && unhealthy.DefaultPathMissing {
 		return nil
 	}
 	return err

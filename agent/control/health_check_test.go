@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"orch/agent/control/health"
+	"orch/agent/control/probe"
 	"orch/fsm"
 )
 
@@ -91,7 +92,7 @@ func TestCanceledCheckIsNoFailure(t *testing.T) {
 			c.mustPropose(fsm.PutService{Spec: specWithImage("db:1", change)})
 			setHealthCommand(c, func(fsm.Container) (ExecResult, error) { return ExecResult{Code: 137, Late: true}, nil })
 			owner := c.newControl("a")
-			defer owner.prober.close()
+			defer owner.prober.Close()
 			ctx, cancel := context.WithCancel(t.Context())
 			cancel()
 			row := fsm.Container{Service: "acts", Number: 1, Node: "a", Build: 1}
@@ -112,7 +113,7 @@ func TestReturningNodeRunsItsHealthCommand(t *testing.T) {
 	node, _ := c.View().Node("b")
 	c.mustPropose(fsm.SetNodeStatus{ID: "b", Seen: node.Index, Status: fsm.NodeDead})
 	owner := c.newControl("b")
-	defer owner.prober.close()
+	defer owner.prober.Close()
 	if err := owner.Probe(t.Context(), fsm.Container{Service: "acts", Number: 1, Node: "b", Build: 1}); err != nil {
 		t.Errorf("health check on a node whose state still calls it dead: %v, want the command to pass", err)
 	}
@@ -223,7 +224,7 @@ func TestStaleAddressTeachesNoDefaultPath(t *testing.T) {
 
 func TestDefaultPath404IsHealthyUnlessOlderBuildHadIt(t *testing.T) {
 	unnamed := fsm.Spec{Name: "web", Image: "x"}.WithDefaults()
-	missing := &Unhealthy{Reason: "GET /api/v1/_health returned 404", responded: true, defaultPathMissing: true}
+	missing := &probe.Unhealthy{Reason: "GET /api/v1/_health returned 404", Responded: true, DefaultPathMissing: true}
 	sv := fsm.Service{Name: "web", Spec: unnamed}
 	for _, tc := range []struct {
 		name    string
@@ -238,7 +239,8 @@ func TestDefaultPath404IsHealthyUnlessOlderBuildHadIt(t *testing.T) {
 	} {
 		h := newHealthChecker(&leaderTerm{Control: &Control{}})
 		record := func(sv fsm.Service, build uint64, err error) health.Verdict {
-			check := health.Check{View: &fsm.State{}, Service: sv, Row: fsm.Container{Build: build}, Result: resultOf(err)}
+			check := health.Check{View: &fsm.State{}, Service: sv, Row: fsm.Container{Build: build},
+				Result: probe.ResultOf(err)}
 			return h.recordCheck(&rowWatch{}, check, time.Now())
 		}
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"orch/agent/control/health"
+	"orch/agent/control/probe"
 	"orch/fsm"
 )
 
@@ -211,7 +212,7 @@ func (h *healthChecker) describeCheck(v *fsm.State, w *rowWatch, r probeResult) 
 
 	return health.Check{
 		View: v, Service: sv, Row: w.row,
-		Result: resultOf(r.err), Unreachable: r.unreachable, Began: r.began, Ended: h.cfg.Now(),
+		Result: probe.ResultOf(r.err), Unreachable: r.unreachable, Began: r.began, Ended: h.cfg.Now(),
 		IsLocal:            isLocal,
 		IsGuessed:          marksOf(sv.RevisionOf(w.row)).GuessedCheck,
 		AddressMayBeReused: isLocal && h.cfg.Reconciled != nil && !h.cfg.Reconciled(),

@@ -1,10 +1,6 @@
 package control
 
 import (
-	"errors"
-	"net/http"
-	"net/http/httptest"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -12,31 +8,6 @@ import (
 	"orch/agent/control/health"
 	"orch/fsm"
 )
-
-func TestProbeNamesARejectedHost(t *testing.T) {
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		status, _ := strconv.Atoi(r.URL.Path[1:])
-		w.WriteHeader(status)
-	}))
-	defer server.Close()
-	p, addr := newProber(nil), server.Listener.Addr().String()
-	defer p.close()
-	for _, tt := range []struct {
-		path, host, want string
-		code             fsm.CauseCode
-	}{
-		{"/400", "", "returned 400 for Host " + addr, fsm.CauseHostRejected},
-		{"/403", "", "returned 403 for Host " + addr, fsm.CauseHostRejected},
-		{"/421", "private.test", "returned 421 for the Host in health.host", fsm.CauseHostRejected},
-		{"/404", "", "returned 404", ""},
-	} {
-		s := fsm.Spec{Health: fsm.Health{Path: tt.path, Host: tt.host}}.WithDefaults()
-		u, ok := errors.AsType[*Unhealthy](p.probe(t.Context(), addr, s, time.Minute))
-		if !ok || u.Code != tt.code || !strings.HasSuffix(u.Reason, tt.want) {
-			t.Errorf("%s: result = %#v, want %q with code %q", tt.path, u, tt.want, tt.code)
-		}
-	}
-}
 
 func TestRejectedHostIsRecordedAtOnceAndOnlyOnce(t *testing.T) {
 	spec := fsm.Spec{Name: "web", Health: fsm.Health{StartTimeout: fsm.Duration(5 * time.Minute)}}.WithDefaults()

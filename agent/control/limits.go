@@ -38,9 +38,6 @@ const (
 	// firstProbeInterval is the initial time between probes of a starting container. It is short
 	// because most containers listen almost immediately, and it grows by 1 ms per probe.
 	firstProbeInterval = 4 * time.Millisecond
-	// dialTimeout limits connecting. The bridge address of a removed container takes 3 s to fail,
-	// while a host on the same network responds within a few ms.
-	dialTimeout = 500 * time.Millisecond
 	// failureHold is how long a probe that got no response waits for the others in its round.
 	// Probes that started together time out together, apart from scheduling delays.
 	failureHold = 50 * time.Millisecond

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"orch/agent/control/probe"
 	"orch/fsm"
 )
 
@@ -46,5 +47,5 @@ func (c *Control) checkListening(ctx context.Context, row fsm.Container, s fsm.S
 	if c.cfg.ListensOnNetwork != nil && c.cfg.ListensOnNetwork(ctx, row, s.ContainerPort) {
 		return nil
 	}
-	return &Unhealthy{Reason: fmt.Sprintf("no socket is seen to listen on port %d", s.ContainerPort)}
+	return &probe.Unhealthy{Reason: fmt.Sprintf("no socket is seen to listen on port %d", s.ContainerPort)}
 }

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"orch/agent/control/probe"
 	"orch/fsm"
 )
 
@@ -23,7 +24,7 @@ type socketCluster struct {
 
 func (c *socketCluster) newControl(node string) *Control {
 	ctl := c.fakeCluster.newControl(node)
-	ctl.prober = newProber(func(ctx context.Context, network, addr string) (net.Conn, error) {
+	ctl.prober = probe.New(func(ctx context.Context, network, addr string) (net.Conn, error) {
 		c.connections.Add(1)
 		return c.net.dial(ctx, network, addr)
 	})

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"orch/agent/control/probe"
 	"orch/fsm"
 )
 
@@ -33,7 +34,7 @@ func (c *Control) checkLoopback(ctx context.Context, row fsm.Container, s fsm.Sp
 	if c.cfg.ListensOnLoopback == nil || !c.cfg.ListensOnLoopback(ctx, row, s.ContainerPort) {
 		return nil
 	}
-	return &Unhealthy{Reason: loopbackReason(s), Code: fsm.CauseLoopback}
+	return &probe.Unhealthy{Reason: loopbackReason(s), Code: fsm.CauseLoopback}
 }
 
 // startLoopbackProbe asks the node of a starting container that does not answer where it listens.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"orch/agent/control/health"
+	"orch/agent/control/probe"
 	"orch/fsm"
 )
 
@@ -77,11 +78,11 @@ func rawResult(c condition, s fsm.Spec) error {
 	timeout := time.Duration(s.Health.Timeout)
 	switch c {
 	case noRoute:
-		return asUnhealthy(&dialError{syscall.EHOSTUNREACH}, timeout)
+		return probe.AsUnhealthy(&probe.DialError{Err: syscall.EHOSTUNREACH}, timeout)
 	case notListening:
-		return asUnhealthy(&dialError{syscall.ECONNREFUSED}, timeout)
+		return probe.AsUnhealthy(&probe.DialError{Err: syscall.ECONNREFUSED}, timeout)
 	case hanging, dependencyFrozen, overloaded:
-		return asUnhealthy(context.DeadlineExceeded, timeout)
+		return probe.AsUnhealthy(context.DeadlineExceeded, timeout)
 	}
 
 	if s.Protocol == fsm.TCP {
@@ -90,7 +91,7 @@ func rawResult(c condition, s fsm.Spec) error {
 	}
 
 	statuses := map[condition]int{working: 404, badImage: 500, brokenInside: 500, dependencyDown: 503, rateLimited: 429}
-	return statusFailure(s, "container", statuses[c], "")
+	return probe.StatusFailure(s, "container", statuses[c], "")
 }
 
 // probe is the health check of a row, as a node runs it for the leader.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"orch/agent/control/health"
+	"orch/agent/control/probe"
 	"orch/fsm"
 )
 
@@ -79,13 +80,13 @@ func (h *healthChecker) startStuckProbe(ctx context.Context, v *fsm.State, w *ro
 	}
 
 	w.stuck.startIfDue(&h.tasks, now, health.SuccessWindow, func() bool {
-		err := ignoreMissingDefaultPath(h.prober.probe(ctx, addr, s, health.SuccessWindow))
+		err := ignoreMissingDefaultPath(h.prober.Check(ctx, addr, s, health.SuccessWindow))
 		if err == nil || isRateLimited(err) {
 			return false
 		}
 
 		// A missing page would not do, because nginx answers that itself while its backend is overloaded.
-		status, err := h.prober.probePage(ctx, h.pageTarget(ctx, v, row), "/", servingTimeout)
-		return err == nil && status < 500 && status != statusClosed
+		status, err := h.prober.Page(ctx, h.pageTarget(ctx, v, row), "/", probe.ServingTimeout)
+		return err == nil && status < 500 && status != probe.StatusClosed
 	})
 }

@@ -3,32 +3,14 @@ package control
 import (
 	"cmp"
 	"context"
-	"errors"
-	"net/http"
 	"slices"
 	"strings"
-	"time"
 
+	"orch/agent/control/probe"
 	"orch/fsm"
 )
 
-// A probe of a page looks like the request of a visitor. Applications reject or report other names, and may
-// redirect plain HTTP before they do any work.
-
-// statusClosed stands for a server that has closed the connection on purpose. The number is that of nginx.
-const statusClosed = 444
-
-// pageTarget says how the pages of a container are requested.
-type pageTarget struct {
-	addr     string
-	protocol string
-	host     string // if it is empty, addr is sent
-	https    bool
-	// mayClose is true if the name is a guess, which the server may refuse by closing the connection.
-	mayClose bool
-}
-
-func (h *healthChecker) pageTarget(ctx context.Context, v *fsm.State, row fsm.Container) pageTarget {
+func (h *healthChecker) pageTarget(ctx context.Context, v *fsm.State, row fsm.Container) probe.PageTarget {
 	sv, _ := v.Service(row.Service)
 	s := sv.SpecOf(row)
 	seen := h.visitsOf(ctx, v, sv.Name)
@@ -39,9 +21,9 @@ func (h *healthChecker) pageTarget(ctx context.Context, v *fsm.State, row fsm.Co
 		host = strings.Replace(s.Hosts[0], "*", "www", 1)
 	}
 
-	return pageTarget{
-		addr: h.cfg.DialAddr(v, row), protocol: s.Protocol, host: host, mayClose: isGuess,
-		https: seen.https || hasCertificate(v, host),
+	return probe.PageTarget{
+		Addr: h.cfg.DialAddr(v, row), Protocol: s.Protocol, Host: host, MayClose: isGuess,
+		HTTPS: seen.https || hasCertificate(v, host),
 	}
 }
 
@@ -65,49 +47,4 @@ func hasCertificate(v *fsm.State, host string) bool {
 	return slices.ContainsFunc(v.Certificates, func(c fsm.Certificate) bool {
 		return len(c.Pair.Chain) > 0 && c.Covers(name)
 	})
-}
-
-// probePage requests a page on a new connection. It returns the status, which is 200 for any success, or an
-// *Unhealthy if there is no response. With target.mayClose, the status may be statusClosed.
-func (p *prober) probePage(ctx context.Context, target pageTarget, path string, timeout time.Duration) (int, error) {
-	status, err := p.requestPage(ctx, target, path, timeout)
-	if !target.mayClose || !wasClosed(err) {
-		return status, err
-	}
-
-	// Docker's userland proxy also closes the connection if nothing listens, but it does not wait for a request.
-	if p.probeOpenPort(ctx, target.addr) != nil {
-		return 0, err
-	}
-
-	status, err = p.requestPage(ctx, target, path, timeout) // the port may have opened after the first request
-	if wasClosed(err) {
-		return statusClosed, nil
-	}
-	return status, err
-}
-
-// wasClosed also covers the reset of an HTTP/2 stream, and a response that net/http cannot parse.
-func wasClosed(err error) bool {
-	unhealthy, ok := errors.AsType[*Unhealthy](err)
-	return ok && unhealthy.Refused && !unhealthy.dialFailed
-}
-
-func (p *prober) requestPage(ctx context.Context, target pageTarget, path string, timeout time.Duration) (int, error) {
-	s := fsm.Spec{Protocol: target.protocol, KeepAlive: new(false)}
-	s.Health = fsm.Health{Type: fsm.HealthHTTP, Path: path, Host: target.host}
-
-	proto := "http"
-	if target.https {
-		proto = "https"
-	}
-
-	err := p.probeWithHeader(ctx, target.addr, s, http.Header{"X-Forwarded-Proto": {proto}}, timeout)
-	if err == nil {
-		return http.StatusOK, nil
-	}
-	if unhealthy, ok := errors.AsType[*Unhealthy](err); ok && unhealthy.status != 0 {
-		return unhealthy.status, nil
-	}
-	return 0, err
 }

@@ -1,10 +1,7 @@
 package control
 
 import (
-	"context"
-	"io"
 	"maps"
-	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -13,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"orch/agent/control/probe"
 	"orch/fsm"
 )
 
@@ -90,7 +88,7 @@ func TestHealthyContainerIsProbedOnlyAtItsStart(t *testing.T) {
 		c.waitUntil(time.Minute, "out of rotation", func(v *fsm.State) bool { return !v.Containers[0].Status })
 		c.net.start(addr)
 		c.waitUntil(time.Minute, "back in rotation", allPass(1))
-		c.holdsFor(2*servingTimeout, "it serves again", allPass(1))
+		c.holdsFor(2*probe.ServingTimeout, "it serves again", allPass(1))
 		take() // those of its failure
 
 		c.holdsFor(time.Minute, "it serves after a failure", allPass(1))
@@ -129,7 +127,7 @@ func TestProbesLookLikeVisitors(t *testing.T) {
 				c.net.start(rowAddr(row))
 
 				h := newHealthChecker(&leaderTerm{Control: c.newControl("a")})
-				h.prober.probeServing(c.t.Context(), h.pageTarget(c.t.Context(), v, row))
+				h.prober.Serving(c.t.Context(), h.pageTarget(c.t.Context(), v, row))
 				if probes := take(); probes[tt.want] != 1 {
 					c.t.Errorf("probes = %v, want one for %s", probes, tt.want)
 				}
@@ -231,27 +229,6 @@ func TestClosedConnectionIsAnAnswerOnlyForAGuessedName(t *testing.T) {
 			}
 			c.mustPropose(guessedWebSpec("web:2"))
 			c.holdsFor(time.Minute, "the old one serves", onlyFirstBuildServes)
-		})
-	}
-}
-
-func TestUserlandProxyDoesNotCountAsAnswering(t *testing.T) {
-	closeAtOnce := func(conn net.Conn) { conn.Close() }
-	load := func(conn net.Conn) { io.Copy(io.Discard, conn) }
-
-	for name, afterFirst := range map[string]func(net.Conn){"nothing listens": closeAtOnce, "the port opens": load} {
-		synctest.Test(t, func(t *testing.T) {
-			serve := closeAtOnce
-			p := newProber(func(context.Context, string, string) (net.Conn, error) {
-				ours, theirs := net.Pipe()
-				go serve(theirs)
-				serve = afterFirst
-				return ours, nil
-			})
-
-			if p.probeReach(t.Context(), pageTarget{addr: "a:80", mayClose: true}, fsm.ReachHTTP) == nil {
-				t.Errorf("%s: the container counts as reachable", name)
-			}
 		})
 	}
 }

@@ -43,6 +43,6 @@ func TestProbeReasonsHaveNoSecretsOrEscapes(t *testing.T) {
 		if err := c.probePort(t.Context(), v, fsm.Container{Service: "shop"}, tc.spec, time.Minute); err == nil || err.Error() != tc.want {
 			t.Errorf("probe result = %q, want %q", err, tc.want)
 		}
-		c.prober.close()
+		c.prober.Close()
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"orch/agent/control/health"
+	"orch/agent/control/probe"
 	"orch/fsm"
 )
 
@@ -30,7 +31,7 @@ func (l rateLimit) delayAt(now time.Time) time.Duration {
 	return l.delay
 }
 
-func isRateLimited(err error) bool { return resultOf(err).Code == health.CauseRateLimited }
+func isRateLimited(err error) bool { return probe.ResultOf(err).Code == health.CauseRateLimited }
 
 // slowAfterRateLimit delays a row's next checks if the result is a 429.
 func (h *healthChecker) slowAfterRateLimit(w *rowWatch, sv fsm.Service, result health.Result, now time.Time) {

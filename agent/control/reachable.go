@@ -8,14 +8,12 @@ import (
 	"time"
 
 	"orch/agent/control/health"
+	"orch/agent/control/probe"
 	"orch/fsm"
 )
 
 // A health check may pass although visitors cannot be served: a command asks localhost, and gunicorn opens
 // its port before it loads the application. So a new container must also be as reachable as the last good build.
-
-// firstResponseTimeout is long, because an abandoned request stays in the queue of a server that is loading.
-const firstResponseTimeout = 15 * time.Second
 
 // reachProbeWindow is how long after its first passed check a container may be probed for its reach.
 const reachProbeWindow = time.Minute
@@ -99,7 +97,7 @@ func (h *healthChecker) checkReach(ctx context.Context, v *fsm.State, row fsm.Co
 		return nil
 	}
 
-	err := h.prober.probeReach(ctx, h.pageTarget(ctx, v, row), required)
+	err := h.prober.Reach(ctx, h.pageTarget(ctx, v, row), required)
 	if err == nil {
 		return nil
 	}
@@ -122,19 +120,11 @@ func (h *healthChecker) probeServingRow(ctx context.Context, v *fsm.State, sv fs
 		return 0
 	}
 
-	if _, err := h.prober.probePage(ctx, h.pageTarget(ctx, v, rows[i]), unknownPath, servingTimeout); err != nil {
+	target := h.pageTarget(ctx, v, rows[i])
+	if _, err := h.prober.Page(ctx, target, probe.UnknownPath, probe.ServingTimeout); err != nil {
 		return 0
 	}
 	return fsm.ReachHTTP
-}
-
-func (p *prober) probeReach(ctx context.Context, target pageTarget, reach fsm.Reach) error {
-	if reach == fsm.ReachPort {
-		return p.probeOpenPort(ctx, target.addr)
-	}
-
-	_, err := p.probePage(ctx, target, unknownPath, firstResponseTimeout)
-	return err
 }
 
 // startReachProbe finds out how reachable a healthy row is, unless that is known of its build. The intervals
@@ -164,7 +154,7 @@ func (h *healthChecker) findReach(ctx context.Context, v *fsm.State, row fsm.Con
 
 	mayProbe := hasJustStarted(sv, row, h.cfg.Now())
 	if mayProbe && wanted == fsm.ReachHTTP && statedHost(revision.Spec) != "" {
-		if h.prober.probeReach(ctx, h.pageTarget(ctx, v, row), wanted) == nil {
+		if h.prober.Reach(ctx, h.pageTarget(ctx, v, row), wanted) == nil {
 			return wanted
 		}
 	}
@@ -175,7 +165,7 @@ func (h *healthChecker) findReach(ctx context.Context, v *fsm.State, row fsm.Con
 	if h.isSeenListening(ctx, v, row, revision.Spec) {
 		return fsm.ReachPort
 	}
-	if mayProbe && h.prober.probeOpenPort(ctx, h.cfg.DialAddr(v, row)) == nil {
+	if mayProbe && h.prober.OpenPort(ctx, h.cfg.DialAddr(v, row)) == nil {
 		return fsm.ReachPort
 	}
 	return 0

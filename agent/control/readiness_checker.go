@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"orch/agent/control/health"
+	"orch/agent/control/probe"
 	"orch/fsm"
 )
 
@@ -137,7 +138,7 @@ func (r *readinessChecker) handleResult(result checkResult) {
 	r.inFlight--
 	result.watch.busy = false
 	v := r.views.View()
-	waits := health.WaitsForNeighbor(v, result.row, resultOf(result.err), r.cfg.Now())
+	waits := health.WaitsForNeighbor(v, result.row, probe.ResultOf(result.err), r.cfg.Now())
 	excused := result.err != nil && (waits || v.PausedSince(result.row, result.startedAt))
 	if !excused {
 		result.watch.record(result.err)

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"orch/agent/control/probe"
 	"orch/fsm"
 )
 
@@ -49,7 +50,7 @@ func checkTimeout(s fsm.Spec, p *fsm.Probe) time.Duration {
 }
 
 // RunCheck runs a check of a row on this node on behalf of the leader. It returns nil if the check
-// passes and an *Unhealthy if it fails. Any other error means that the result is unknown.
+// passes and a *probe.Unhealthy if it fails. Any other error means that the result is unknown.
 func (c *Control) RunCheck(ctx context.Context, row fsm.Container, check Check) error {
 	v := c.views.View()
 	sv, ok := v.Service(row.Service)
@@ -63,7 +64,7 @@ func (c *Control) RunCheck(ctx context.Context, row fsm.Container, check Check) 
 		return c.checkListening(ctx, row, sv.SpecOf(row))
 	}
 	if check == ConnectCheck {
-		return c.prober.probeOpenPort(ctx, c.cfg.DialAddr(v, row))
+		return c.prober.OpenPort(ctx, c.cfg.DialAddr(v, row))
 	}
 	if isNew := check == newHealthCheck || check == newReadinessCheck; isNew && sv.RevisionOf(row).Trial == nil {
 		return fmt.Errorf("%w: service %s has no %q on this node yet", errProbeUnavailable, row.Service, check)
@@ -137,7 +138,8 @@ func (c *Control) probePort(ctx context.Context, v *fsm.State, row fsm.Container
 	}
 	host, _, err := net.SplitHostPort(row.LocalAddr)
 	if err != nil {
-		return &Unhealthy{Reason: fmt.Sprintf("its node cannot reach port %d, as with rootless Docker: check container_port or use a command", s.HealthPort())}
+		return &probe.Unhealthy{Reason: fmt.Sprintf("its node cannot reach port %d, as with rootless Docker: "+
+			"check container_port or use a command", s.HealthPort())}
 	}
 	s.Health.Type, s.Protocol = s.HealthType(), "" // protocol describes only the declared port
 	return c.probeAddr(ctx, v, row, net.JoinHostPort(host, strconv.Itoa(s.HealthPort())), s, timeout)
@@ -145,8 +147,8 @@ func (c *Control) probePort(ctx context.Context, v *fsm.State, row fsm.Container
 
 // probeAddr probes a row at addr, and hides the secrets of its service in the result.
 func (c *Control) probeAddr(ctx context.Context, v *fsm.State, row fsm.Container, addr string, s fsm.Spec, timeout time.Duration) error {
-	err := c.prober.probe(ctx, addr, s, timeout)
-	if unhealthy, ok := errors.AsType[*Unhealthy](err); ok && unhealthy.quotesResponse {
+	err := c.prober.Check(ctx, addr, s, timeout)
+	if unhealthy, ok := errors.AsType[*probe.Unhealthy](err); ok && unhealthy.QuotesResponse {
 		sv, _ := v.Service(row.Service)
 		unhealthy.Reason = strings.Join(strings.Fields(sv.RedactSecrets(unhealthy.Reason, c.cfg.Unseal)), " ")
 	}
@@ -155,7 +157,7 @@ func (c *Control) probeAddr(ctx context.Context, v *fsm.State, row fsm.Container
 
 // isCheckFailure reports whether a check ran and failed, and whether that was a timeout.
 func isCheckFailure(err error) (failed, timedOut bool) {
-	var unhealthy *Unhealthy
+	var unhealthy *probe.Unhealthy
 	failed = errors.As(err, &unhealthy)
 	return failed, failed && unhealthy.Silent
 }

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"orch/agent/control/probe"
 	"orch/fsm"
 )
 
@@ -204,8 +205,8 @@ func TestChecksOfTCPServiceUseAnotherPort(t *testing.T) {
 		s.Ready, s.Rollout.Check = &fsm.Probe{Path: "/primary"}, &fsm.Probe{Path: "/replica?lag=1MB"}
 	})})
 	owner := c.newControl("a")
-	owner.prober = newProber(nil)
-	defer owner.prober.close()
+	owner.prober = probe.New(nil)
+	defer owner.prober.Close()
 	row := fsm.Container{Service: "acts", Number: 1, Node: "a", Build: 1, LocalAddr: "127.0.0.1:5432"}
 	if err := errors.Join(owner.Probe(t.Context(), row), owner.RunCheck(t.Context(), row, rolloutCheck)); err != nil {
 		t.Errorf("health check and rollout check: %v, want both to pass", err)

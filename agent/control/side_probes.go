@@ -17,9 +17,6 @@ import (
 const (
 	sideProbeInterval = 5 * time.Second
 	servingInterval   = 30 * time.Second // for a container that was seen to serve
-	servingTimeout    = 2 * time.Second
-	// unknownPath is a page that no application has. Its name stays, because users may filter it from their logs.
-	unknownPath = "/orch-load-probe"
 )
 
 // sideProbe holds the latest result of one kind of side probe of a row. Assigning the zero value forgets it.
@@ -92,33 +89,6 @@ func (h *healthChecker) startServingProbe(ctx context.Context, v *fsm.State, w *
 	}
 
 	w.serving.startIfDue(&h.tasks, now, interval, func() health.Serving {
-		return h.prober.probeServing(ctx, h.pageTarget(ctx, v, row))
+		return h.prober.Serving(ctx, h.pageTarget(ctx, v, row))
 	})
-}
-
-// probeServing tries two pages, because either may need the database. With plain TCP, only an open port can be seen.
-func (p *prober) probeServing(ctx context.Context, target pageTarget) health.Serving {
-	if target.protocol == fsm.TCP {
-		if p.probeOpenPort(ctx, target.addr) != nil {
-			return health.ServesNothing
-		}
-		return health.ServesSomething
-	}
-
-	state := health.ServesNothing
-	for _, path := range []string{unknownPath, "/"} {
-		status, err := p.probePage(ctx, target, path, servingTimeout)
-		if err != nil {
-			continue
-		}
-		if status < 500 {
-			return health.ServesSomething
-		}
-		state = health.ServesErrors
-	}
-	return state
-}
-
-func (p *prober) probeOpenPort(ctx context.Context, addr string) error {
-	return p.probe(ctx, addr, fsm.Spec{Health: fsm.Health{Type: fsm.HealthTCP}}, servingTimeout)
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"orch/agent/control/health"
+	"orch/agent/control/probe"
 	"orch/fsm"
 )
 
@@ -63,7 +64,7 @@ func startFailureReason(row fsm.Container, s fsm.Spec, o health.History) string 
 	case fsm.HealthGRPC:
 		check = "gRPC health check"
 	case fsm.HealthHTTP:
-		check = "GET " + withoutQuery(s.Health.Path)
+		check = "GET " + probe.WithoutQuery(s.Health.Path)
 		if o.Code == fsm.CauseHostRejected {
 			return o.Reason + "; set health.host to a name that the application accepts"
 		}

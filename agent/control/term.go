@@ -9,10 +9,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"orch/agent/lib/backoff"
 	"orch/fsm"
-
-	"golang.org/x/sync/errgroup"
 )
 
 // errLeadershipLost is the cause with which a term is canceled.
@@ -22,7 +22,7 @@ var errLeadershipLost = errors.New("leadership lost")
 // done or the channel is closed. It must be the channel's only reader. Two consecutive true values
 // mean that leadership was lost and regained, so the term ends and a new one starts.
 func (c *Control) Run(ctx context.Context, leadership <-chan bool) error {
-	defer c.prober.close()
+	defer c.prober.Close()
 	stop := func() {}
 	defer func() { stop() }()
 

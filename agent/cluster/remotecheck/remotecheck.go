@@ -14,6 +14,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/cluster"
 	"orch/agent/control"
+	"orch/agent/control/probe"
 	"orch/fsm"
 )
 
@@ -89,7 +90,7 @@ func (p *Service) Probe(ctx context.Context, r api.RowRef) (api.ProbeResult, err
 	} else {
 		err = p.Control.RunCheck(ctx, row, control.Check(r.Check))
 	}
-	if unhealthy, ok := errors.AsType[*control.Unhealthy](err); ok {
+	if unhealthy, ok := errors.AsType[*probe.Unhealthy](err); ok {
 		code := cmp.Or(unhealthy.Code, fsm.CauseOther)
 		return api.ProbeResult{Reason: unhealthy.Reason, Code: code,
 			Silent: unhealthy.Silent, Refused: unhealthy.Refused}, nil

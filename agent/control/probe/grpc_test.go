@@ -1,4 +1,4 @@
-package control
+package probe
 
 import (
 	"net"
@@ -15,31 +15,6 @@ import (
 	"orch/fsm"
 	"orch/scripts/testkit/testutil"
 )
-
-// wantProbeResult probes addr and expects the reason want, or "" for healthy.
-func wantProbeResult(t *testing.T, addr string, s fsm.Spec, want string) {
-	t.Helper()
-	p := newProber(nil)
-	defer p.close()
-	got := ""
-	if err := p.probe(t.Context(), addr, s, probeTimeoutFor(want)); err != nil {
-		got = err.Error()
-	}
-	if got != want {
-		t.Errorf("probe result = %q, want %q", got, want)
-	}
-}
-
-func TestProbeTCP(t *testing.T) {
-	tcp := fsm.Spec{Protocol: fsm.TCP}
-	untilClosed := func(c *net.TCPConn) { c.Read(make([]byte, 1)) }
-	wantProbeResult(t, testutil.Serve(t, untilClosed), tcp, "")
-	wantProbeResult(t, testutil.Serve(t, func(c *net.TCPConn) { c.Write([]byte("220 ready\r\n")) }), tcp, "")
-	closed := testutil.ReserveAddr()
-	// Like Docker's proxy, this accepts the connection and then finds no listener behind it.
-	wantProbeResult(t, testutil.Serve(t, func(*net.TCPConn) { net.DialTimeout("tcp", closed, time.Second) }), tcp, "connection closed immediately")
-	wantProbeResult(t, closed, tcp, "connection refused")
-}
 
 // serveGRPC starts a gRPC server whose health service reports s. With UNKNOWN it has no health
 // service.
@@ -87,8 +62,8 @@ func TestProbeGRPC(t *testing.T) {
 
 	old := httptest.NewServer(http.NotFoundHandler())
 	defer old.Close()
-	p := newProber(nil)
-	if err := p.probe(t.Context(), old.Listener.Addr().String(), fsm.Spec{Protocol: fsm.HTTP2}, time.Minute); err == nil ||
+	p := New(nil)
+	if err := p.Check(t.Context(), old.Listener.Addr().String(), fsm.Spec{Protocol: fsm.HTTP2}, time.Minute); err == nil ||
 		strings.Contains(err.Error(), "timeout") {
 		t.Errorf("a server that speaks HTTP/1.1 only: %v", err)
 	}

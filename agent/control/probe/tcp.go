@@ -1,4 +1,4 @@
-package control
+package probe
 
 import (
 	"cmp"
@@ -6,6 +6,8 @@ import (
 	"errors"
 	"io"
 	"time"
+
+	"orch/fsm"
 )
 
 // tcpMinOpenTime is how long an idle connection must stay open to count as healthy. Docker's
@@ -15,7 +17,7 @@ const tcpMinOpenTime = 250 * time.Millisecond
 
 // probeTCP connects to a container and checks that the connection is not closed immediately. It
 // works whichever side of the protocol sends first.
-func (p *prober) probeTCP(ctx context.Context, addr string, timeout time.Duration) error {
+func (p *Prober) probeTCP(ctx context.Context, addr string, timeout time.Duration) error {
 	conn, err := p.dial(ctx, "tcp", addr)
 	if err != nil {
 		return err
@@ -35,4 +37,9 @@ func (p *prober) probeTCP(ctx context.Context, addr string, timeout time.Duratio
 		return &Unhealthy{Reason: "connection closed immediately", Refused: true}
 	}
 	return cmp.Or(ctx.Err(), err) // the probe closes its own connection when ctx ends
+}
+
+// OpenPort returns nil if addr accepts a connection and keeps it open.
+func (p *Prober) OpenPort(ctx context.Context, addr string) error {
+	return p.Check(ctx, addr, fsm.Spec{Health: fsm.Health{Type: fsm.HealthTCP}}, ServingTimeout)
 }

@@ -1,4 +1,4 @@
-package control
+package probe
 
 import (
 	"bytes"
@@ -28,7 +28,7 @@ var servingStatus = []string{"UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNO
 
 // probeGRPC queries the gRPC health service for the server as a whole. A server that responds but
 // lacks the service, or speaks another protocol over HTTP/2, is healthy.
-func (p *prober) probeGRPC(ctx context.Context, addr string) error {
+func (p *Prober) probeGRPC(ctx context.Context, addr string) error {
 	emptyMessage := bytes.NewReader(make([]byte, grpcHeaderLen)) // an empty message means the whole server
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+addr+grpcHealthPath, emptyMessage)
 	if err != nil {
@@ -45,7 +45,8 @@ func (p *prober) probeGRPC(ctx context.Context, addr string) error {
 
 	if !strings.HasPrefix(resp.Header.Get("Content-Type"), "application/grpc") {
 		if resp.StatusCode >= http.StatusInternalServerError {
-			return &Unhealthy{Reason: fmt.Sprintf("gRPC health check returned HTTP status %d", resp.StatusCode), responded: true}
+			return &Unhealthy{Reason: fmt.Sprintf("gRPC health check returned HTTP status %d", resp.StatusCode),
+				Responded: true}
 		}
 		return nil
 	}
@@ -59,7 +60,8 @@ func (p *prober) probeGRPC(ctx context.Context, addr string) error {
 	code, err := strconv.ParseUint(rawStatus, 10, 32)
 	switch code := codes.Code(code); {
 	case err != nil:
-		return &Unhealthy{Reason: fmt.Sprintf("gRPC health check returned invalid status %q", rawStatus), responded: true, quotesResponse: true}
+		return &Unhealthy{Reason: fmt.Sprintf("gRPC health check returned invalid status %q", rawStatus),
+			Responded: true, QuotesResponse: true}
 	case code == codes.Unimplemented, code == codes.NotFound:
 		return nil
 	case code != codes.OK:
@@ -68,15 +70,15 @@ func (p *prober) probeGRPC(ctx context.Context, addr string) error {
 			reason = decoded
 		}
 		return &Unhealthy{Reason: strings.TrimSuffix(fmt.Sprintf("gRPC health check returned %s: %s", code, reason), ": "),
-			responded: true, quotesResponse: true}
+			Responded: true, QuotesResponse: true}
 	}
 
 	status, ok := parseServingStatus(body)
 	if !ok {
-		return &Unhealthy{Reason: "gRPC health check returned a malformed message", responded: true}
+		return &Unhealthy{Reason: "gRPC health check returned a malformed message", Responded: true}
 	}
 	if status != "SERVING" {
-		return &Unhealthy{Reason: "gRPC health check returned " + status, responded: true}
+		return &Unhealthy{Reason: "gRPC health check returned " + status, Responded: true}
 	}
 
 	return nil

@@ -1,15 +1,19 @@
-package control
+package probe
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"go.uber.org/goleak"
 
 	"orch/fsm"
 	"orch/scripts/testkit/testutil"
@@ -58,8 +62,8 @@ func TestProbeHTTP(t *testing.T) {
 	defer srv.Close()
 	defer close(block)
 	closed := testutil.ReserveAddr()
-	p := newProber(nil)
-	defer p.close()
+	p := New(nil)
+	defer p.Close()
 	addr := srv.Listener.Addr().String()
 	for name, tc := range map[string]struct {
 		addr, path, want      string
@@ -77,7 +81,7 @@ func TestProbeHTTP(t *testing.T) {
 		"nowhere":     {"", "/ok", "no address to probe", false, true},
 		"bad address": {"127.0.0.1:99999", "/ok", "address 99999: invalid port", false, true},
 	} {
-		err := p.probe(context.Background(), tc.addr, fsm.Spec{Health: fsm.Health{Path: tc.path}}, probeTimeoutFor(tc.want))
+		err := p.Check(context.Background(), tc.addr, fsm.Spec{Health: fsm.Health{Path: tc.path}}, probeTimeoutFor(tc.want))
 		if tc.want == "" {
 			if err != nil {
 				t.Errorf("%s: %v", name, err)
@@ -85,7 +89,7 @@ func TestProbeHTTP(t *testing.T) {
 			continue
 		}
 		pe, ok := err.(*Unhealthy)
-		if !ok || pe.Reason != tc.want || pe.responded != tc.responded || pe.dialFailed != tc.dialFailed {
+		if !ok || pe.Reason != tc.want || pe.Responded != tc.responded || pe.dialFailed != tc.dialFailed {
 			t.Errorf("%s: %+v", name, err)
 		}
 	}
@@ -99,13 +103,13 @@ func TestProbeSendsHostHeader(t *testing.T) {
 		}
 	}))
 	defer srv.Close()
-	p := newProber(nil)
-	defer p.close()
+	p := New(nil)
+	defer p.Close()
 	addr := srv.Listener.Addr().String()
-	if err := p.probe(t.Context(), addr, fsm.Spec{Health: fsm.Health{Path: "/", Host: "shop.example"}}, time.Minute); err != nil {
+	if err := p.Check(t.Context(), addr, fsm.Spec{Health: fsm.Health{Path: "/", Host: "shop.example"}}, time.Minute); err != nil {
 		t.Error(err)
 	}
-	if err := p.probe(t.Context(), addr, fsm.Spec{Health: fsm.Health{Path: "/"}}, time.Minute); err == nil {
+	if err := p.Check(t.Context(), addr, fsm.Spec{Health: fsm.Health{Path: "/"}}, time.Minute); err == nil {
 		t.Error("probe without a Host header succeeded, want an error")
 	}
 }
@@ -120,10 +124,10 @@ func TestProbeReusesConnection(t *testing.T) {
 	}
 	srv.Start()
 	defer srv.Close()
-	p := newProber(nil)
-	defer p.close()
+	p := New(nil)
+	defer p.Close()
 	for range 20 {
-		if err := p.probe(context.Background(), srv.Listener.Addr().String(), fsm.Spec{Health: fsm.Health{Path: "/"}},
+		if err := p.Check(context.Background(), srv.Listener.Addr().String(), fsm.Spec{Health: fsm.Health{Path: "/"}},
 			time.Minute); err != nil {
 			t.Fatal(err)
 		}
@@ -132,3 +136,68 @@ func TestProbeReusesConnection(t *testing.T) {
 		t.Errorf("got %d connections for 20 probes, want 1", n)
 	}
 }
+
+// wantProbeResult probes addr and expects the reason want, or "" for healthy.
+func wantProbeResult(t *testing.T, addr string, s fsm.Spec, want string) {
+	t.Helper()
+	p := New(nil)
+	defer p.Close()
+	got := ""
+	if err := p.Check(t.Context(), addr, s, probeTimeoutFor(want)); err != nil {
+		got = err.Error()
+	}
+	if got != want {
+		t.Errorf("probe result = %q, want %q", got, want)
+	}
+}
+
+func TestProbeNamesARejectedHost(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		status, _ := strconv.Atoi(r.URL.Path[1:])
+		w.WriteHeader(status)
+	}))
+	defer server.Close()
+	p, addr := New(nil), server.Listener.Addr().String()
+	defer p.Close()
+	for _, tt := range []struct {
+		path, host, want string
+		code             fsm.CauseCode
+	}{
+		{"/400", "", "returned 400 for Host " + addr, fsm.CauseHostRejected},
+		{"/403", "", "returned 403 for Host " + addr, fsm.CauseHostRejected},
+		{"/421", "private.test", "returned 421 for the Host in health.host", fsm.CauseHostRejected},
+		{"/404", "", "returned 404", ""},
+	} {
+		s := fsm.Spec{Health: fsm.Health{Path: tt.path, Host: tt.host}}.WithDefaults()
+		u, ok := errors.AsType[*Unhealthy](p.Check(t.Context(), addr, s, time.Minute))
+		if !ok || u.Code != tt.code || !strings.HasSuffix(u.Reason, tt.want) {
+			t.Errorf("%s: result = %#v, want %q with code %q", tt.path, u, tt.want, tt.code)
+		}
+	}
+}
+
+func TestProbesFollowKeepAlive(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer server.Close()
+
+	for keepAlive, want := range map[bool]int{true: 1, false: 3} {
+		dials := 0
+		p := New(func(ctx context.Context, network, addr string) (net.Conn, error) {
+			dials++
+			return new(net.Dialer).DialContext(ctx, network, addr)
+		})
+		defer p.Close()
+
+		s := fsm.Spec{KeepAlive: &keepAlive, Health: fsm.Health{Path: "/health"}}
+		for range 3 {
+			if err := p.Check(t.Context(), server.Listener.Addr().String(), s, time.Minute); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if dials != want {
+			t.Errorf("keep_alive %v: %d connections, want %d", keepAlive, dials, want)
+		}
+	}
+}
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
