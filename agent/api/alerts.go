@@ -30,14 +30,12 @@ type Measurements struct {
 	// SinceRollout has the part of Requests that came after the end of each service's latest good rollout.
 	SinceRollout map[string]stats.RecentCounts `json:"since_rollout,omitempty"`
 	// Outcomes and OutcomesSinceRollout have the services with requests that failed or waited long, by container.
-	// They are absent from an older node.
 	Outcomes             map[string]stats.RecentOutcomes `json:"outcomes,omitempty"`
 	OutcomesSinceRollout map[string]stats.RecentOutcomes `json:"outcomes_since_rollout,omitempty"`
 	// Queueing has the services whose requests keep waiting in the node, and for how long they have. They
 	// wait there for the service's max_in_flight or the node's --max-in-flight; otherwise in the containers.
 	Queueing map[string]time.Duration `json:"queueing_ns,omitempty"`
-	// Faults are absent from an older node.
-	Faults []NodeFault `json:"faults,omitempty"`
+	Faults   []NodeFault              `json:"faults,omitempty"`
 }
 
 // ResourceWarning says that memory or a disk is about to run out. It is a note of the status, and is notified.

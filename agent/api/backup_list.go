@@ -46,7 +46,7 @@ type VolumeBackups struct {
 	Backups    []BackupInfo `json:"backups"` // newest first
 	// Checkpoints are like Backups, which has none of them.
 	Checkpoints []BackupInfo `json:"checkpoints,omitempty"`
-	// InHistory describes those of them that follow a kept deployment, by name. It is nil from older nodes.
+	// InHistory describes those of them that follow a kept deployment, by name.
 	InHistory map[string]ListedCheckpoint `json:"in_history,omitzero"`
 	// Warning is why a backup may be missing from the list.
 	Warning string `json:"warning,omitempty"`
@@ -169,7 +169,7 @@ func (s *Server) volumeBackups(w http.ResponseWriter, r *http.Request) {
 	if v.BackupRepository != nil {
 		list.Repository = v.BackupRepository.Location
 		var backups []BackupInfo
-		if backups, list.Warning, err = s.backend.Backups.inventory(r.Context(), key); err != nil {
+		if backups, list.Warning, err = s.backend.Backups.Inventory(r.Context(), key); err != nil {
 			list.Error = userMessage(err)
 		} else {
 			isCheckpoint := func(b BackupInfo) bool { return b.Checkpoint != "" }
@@ -183,14 +183,6 @@ func (s *Server) volumeBackups(w http.ResponseWriter, r *http.Request) {
 	}
 
 	writeJSON(w, http.StatusOK, list)
-}
-
-func (b BackupAccess) inventory(ctx context.Context, key string) (list []BackupInfo, warning string, err error) {
-	if b.Inventory != nil {
-		return b.Inventory(ctx, key)
-	}
-	list, err = b.List(ctx, key)
-	return list, "", err
 }
 
 func knownDamage(v *fsm.State, key string) (damage []string) {

@@ -29,8 +29,7 @@ type BackupInitRequest struct {
 	KnownHosts string `json:"known_hosts,omitempty"`
 	// Replace allows a repository other than the current one.
 	Replace bool `json:"replace,omitempty"`
-	// NoCreate changes nothing if the location has no repository; the result is then Missing. An older
-	// node refuses it with errors.ErrUnsupported.
+	// NoCreate changes nothing if the location has no repository; the result is then Missing.
 	NoCreate bool `json:"no_create,omitempty"`
 	// Export turns exports on or off. If it is nil, a new repository gets them, and an existing one does not
 	// begin to.
@@ -74,7 +73,7 @@ type RepositoryNode struct {
 	Down   bool   `json:"down,omitempty"`
 	Restic string `json:"restic,omitempty"` // its version
 	Error  string `json:"error,omitempty"`
-	// Local is set if the repository is known to be on this node's machine. An older node never sets it.
+	// Local is set if the repository is known to be on this node's machine.
 	Local bool `json:"local,omitempty"`
 }
 
@@ -85,11 +84,7 @@ type BackupAccess struct {
 	// CheckNodes runs CheckHere on every node.
 	CheckNodes func(context.Context, RepositoryCheck) []RepositoryNode
 	CheckHere  func(context.Context, RepositoryCheck) RepositoryNode
-	// List returns the backups of a key, newest first.
-	//
-	// Deprecated: Use Inventory.
-	List func(ctx context.Context, key string) ([]BackupInfo, error)
-	// Inventory, if set, is used instead of List. It also says why a backup may be missing.
+	// Inventory returns the backups of a key, newest first, and says why a backup may be missing.
 	Inventory func(ctx context.Context, key string) (list []BackupInfo, warning string, err error)
 	// Snapshots is like Inventory, for all volumes. It is not limited to the scope of a user.
 	Snapshots func(ctx context.Context) (list []StoredSnapshot, warning string, err error)
@@ -193,8 +188,7 @@ func (s *Server) confirmBackupPassword(w http.ResponseWriter, r *http.Request) {
 
 // InitBackups opens or creates a repository, and makes it the cluster's. It is safe to repeat.
 func (c *Client) InitBackups(ctx context.Context, request BackupInitRequest) (result BackupInitResult, err error) {
-	err = c.call(ctx, http.MethodPost, "/v1/backup/init", request, &result)
-	return result, markUnknownField(err, "no_create")
+	return result, c.call(ctx, http.MethodPost, "/v1/backup/init", request, &result)
 }
 
 // ConfirmBackupPassword records that the user has the generated password, which is then never

@@ -95,13 +95,10 @@ func setChangedHeader(ctx context.Context) {
 // RunChange calls change, and reports whether the writes that it makes with its context found nothing
 // to change in the cluster's state. If that is unknown, it reports false.
 func (c *Client) RunChange(ctx context.Context, change func(context.Context) error) (unchanged bool, err error) {
-	before, lookupErr := c.Report(ctx) // for older nodes
 	recorder := &effectRecorder{}
 	if err := change(context.WithValue(ctx, effectKey{}, recorder)); err != nil {
 		return false, err
 	}
-	if changed, known := recorder.result(); known {
-		return !changed, nil
-	}
-	return lookupErr == nil && c.appliedWithoutEvent(ctx, before.AppliedIndex), nil
+	changed, known := recorder.result()
+	return known && !changed, nil
 }

@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -24,7 +23,7 @@ func (p *proposalScript) Propose(ctx context.Context, _ fsm.Command) (any, error
 	switch result {
 	case "changed", "unchanged":
 		RecordChange(ctx, result == "changed")
-	case "older leader":
+	case "no header":
 		recordResponse(ctx, http.Header{})
 	case "lost":
 		return nil, ErrUnknown
@@ -38,15 +37,15 @@ func (p *proposalScript) CatchUp(context.Context) error { return nil }
 
 func TestChangedHeaderIsSetOnlyIfKnown(t *testing.T) {
 	for proposals, want := range map[string]string{
-		"changed":                "true",
-		"unchanged":              "false",
-		"no leader,unchanged":    "false",
-		"changed,unchanged":      "true",
-		"lost,changed":           "true",
-		"lost,unchanged":         "",
-		"older leader":           "",
-		"unchanged,older leader": "",
-		"not recorded":           "",
+		"changed":             "true",
+		"unchanged":           "false",
+		"no leader,unchanged": "false",
+		"changed,unchanged":   "true",
+		"lost,changed":        "true",
+		"lost,unchanged":      "",
+		"no header":           "",
+		"unchanged,no header": "",
+		"not recorded":        "",
 	} {
 		script := &proposalScript{results: strings.Split(proposals, ",")}
 		s, response := &Server{backend: Backend{Proposer: script}}, httptest.NewRecorder()
@@ -63,6 +62,17 @@ func TestChangedHeaderIsSetOnlyIfKnown(t *testing.T) {
 	}
 }
 
+func TestRunChangeReportsARepeatedStop(t *testing.T) {
+	c := clientOf(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set(changedHeader, "false")
+		writeJSON(w, http.StatusOK, struct{}{})
+	})
+	unchanged, err := c.RunChange(t.Context(), func(ctx context.Context) error { return c.StopService(ctx, "web") })
+	if err != nil || !unchanged {
+		t.Errorf("unchanged = %t, %v; want true", unchanged, err)
+	}
+}
+
 func TestRunChangeTrustsTheHeader(t *testing.T) {
 	for header, want := range map[string]bool{"true": false, "false": true} {
 		var paths []string
@@ -75,32 +85,8 @@ func TestRunChangeTrustsTheHeader(t *testing.T) {
 		if err != nil || unchanged != want {
 			t.Errorf("header %s: unchanged = %t, %v; want %t", header, unchanged, err, want)
 		}
-		if want := []string{"/v1/node/report", "/v1/nodes/n1/undrain"}; !slices.Equal(paths, want) {
+		if want := []string{"/v1/nodes/n1/undrain"}; !slices.Equal(paths, want) {
 			t.Errorf("requests = %v, want %v", paths, want)
-		}
-	}
-}
-
-func TestRunChangeReadsTheEventsOfAnOlderNode(t *testing.T) {
-	for name, node := range map[string]struct {
-		applied int // after the command; it was 7 before
-		events  string
-		want    bool
-	}{
-		"no event":               {8, "", true},
-		"an event of the user":   {8, `{"kind": "node-undrained", "by": "ann"}`, false},
-		"an event of the leader": {9, `{"kind": "placed"}`, true},
-		"a node that lags":       {7, "", false},
-	} {
-		bodies := map[string]string{"/v1/node/report": `{"applied_index": 7}`, "/v1/nodes/n1/undrain": "{}"}
-		c := clientOf(respondWith(bodies))
-		unchanged, err := c.RunChange(t.Context(), func(ctx context.Context) error {
-			bodies["/v1/node/report"] = fmt.Sprintf(`{"applied_index": %d}`, node.applied)
-			bodies["/v1/events"] = node.events
-			return c.UndrainNode(ctx, "n1")
-		})
-		if err != nil || unchanged != node.want {
-			t.Errorf("%s: unchanged = %t, %v; want %t", name, unchanged, err, node.want)
 		}
 	}
 }

@@ -156,7 +156,6 @@ func (c *Client) callRaw(ctx context.Context, method, path string, body []byte, 
 		return fmt.Errorf("decode response from %s: %w", c.name, err)
 	}
 	cleanReasons(out)
-	complete(out)
 	return nil
 }
 

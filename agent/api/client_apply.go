@@ -33,7 +33,7 @@ type ApplyOptions struct {
 	// NoBuild keeps the running image even if it has another name than the one that a user has rolled back.
 	NoBuild bool
 	// ImageKey is a built image of the cluster, to run in place of what the spec's image name means now. An apply
-	// gives it that name. An older node ignores it.
+	// gives it that name.
 	ImageKey string
 	// Share allows the use of another project's host or volume if either project is isolated.
 	Share bool
@@ -98,13 +98,13 @@ func (c *Client) PlanWithImage(ctx context.Context, s fsm.Spec, o ApplyOptions) 
 }
 
 // CheckTogether returns the error that a conflict between specs would cause if they were applied in
-// order. It returns nil if the node is too old to check.
+// order.
 func (c *Client) CheckTogether(ctx context.Context, specs []fsm.Spec) error {
 	return c.check(ctx, specs, nil, nil)
 }
 
 // BackupLosses says which protection volumes lose if specs are applied and services removed. Single
-// plans cannot tell for a volume that several of them mount. An older node reports none.
+// plans cannot tell for a volume that several of them mount.
 func (c *Client) BackupLosses(ctx context.Context, specs []fsm.Spec, removed []string) ([]string, error) {
 	var result checkResult
 	err := c.check(ctx, specs, url.Values{"remove": removed}, &result)

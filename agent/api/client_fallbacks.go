@@ -15,8 +15,8 @@ import (
 	"orch/fsm"
 )
 
-// This file adapts the client's requests to older nodes, and to clusters that have not finished an
-// upgrade, so that the same file works before and after it. For responses, see client_older_nodes.go.
+// This file adapts the client's requests to a cluster that has not finished an upgrade, so that the same file
+// works before and after it.
 
 // sendSpec posts a spec. If the cluster is too old for it, it posts the fallbacks, and returns notes
 // on what they omit.
@@ -26,7 +26,7 @@ func (c *Client) sendSpec(ctx context.Context, path string, spec fsm.Spec, o App
 		encodeSource(q, spec)
 		return c.call(ctx, http.MethodPost, path+"?"+q.Encode(), spec, out)
 	}
-	if err = post(spec); !mayBeTooNew(err) || len(fallbacksFor(spec, 0)) == 0 {
+	if err = post(spec); !errors.Is(err, fsm.ErrLevel) || len(fallbacksFor(spec, 0)) == 0 {
 		return nil, err
 	}
 
@@ -36,7 +36,7 @@ func (c *Client) sendSpec(ctx context.Context, path string, spec fsm.Spec, o App
 	}
 
 	for _, f := range fallbacksFor(spec, status.Upgrade.Level) {
-		if notes, err = f.notes, post(f.spec); !mayBeTooNew(err) {
+		if notes, err = f.notes, post(f.spec); !errors.Is(err, fsm.ErrLevel) {
 			break
 		}
 	}
@@ -91,12 +91,6 @@ const (
 	optionsIgnored = "hostname, init, shm_size, ulimits and file modes are ignored because the cluster has not finished its upgrade. " + applyAgain
 )
 
-// mayBeTooNew reports whether err can mean that a spec has a key which the cluster lacks. An older
-// node does not know the key at all.
-func mayBeTooNew(err error) bool {
-	return errors.Is(err, fsm.ErrLevel) || errors.Is(err, ErrBadRequest)
-}
-
 func hasOptions(spec fsm.Spec) bool {
 	hasContainerOption := spec.Hostname != "" || spec.Init != nil || spec.ShmSize != "" || len(spec.Ulimits) > 0
 	hasFileMode := slices.ContainsFunc(spec.Files, func(f fsm.File) bool { return f.Mode != "" })
@@ -133,27 +127,23 @@ func withoutScopes(spec fsm.Spec, level int) fsm.Spec {
 	return spec
 }
 
-// check posts specs to be checked together. An older node lacks the route, and finds nothing.
+// check posts specs to be checked together.
 func (c *Client) check(ctx context.Context, specs []fsm.Spec, parameters url.Values, result any) error {
 	list := make([]checkedSpec, len(specs))
 	for i, spec := range specs {
 		whole, _ := json.Marshal(spec)                                      // the call reports what cannot be encoded
 		spec.Env, spec.SecretEnv, spec.Files, spec.Page = nil, nil, nil, "" // large, and never in conflict
 		spec.SecretArgs, spec.BasicAuth = nil, nil
-		spec.Rollout.MaxErrors = "" // an older node does not know the key
+		spec.Rollout.MaxErrors = "" // below fsm.TrafficLevel, sendSpec omits it too
 		sent, _ := json.Marshal(spec)
 		query := url.Values{"omitted": {strconv.Itoa(len(whole) - len(sent))}}
 		encodeSource(query, spec)
 		list[i] = checkedSpec{spec, query.Encode()}
 	}
-	if err := c.call(ctx, http.MethodPost, "/v1/check?"+parameters.Encode(), list, result); !errors.Is(err, ErrNoRoute) {
-		return err
-	}
-	return nil
+	return c.call(ctx, http.MethodPost, "/v1/check?"+parameters.Encode(), list, result)
 }
 
-// encodeSource puts the source of a spec into the query, which an older node ignores. It would reject
-// a new key in the body.
+// encodeSource puts the source of a spec into the query, because the body has only the keys of a spec file.
 func encodeSource(q url.Values, spec fsm.Spec) {
 	if spec.Source.DefaultScale && spec.Scale.Max == plan.DefaultMax(spec) {
 		q.Set("default_scale", "1")
@@ -195,8 +185,8 @@ func decodeSource(q url.Values) fsm.SpecSource {
 // values of a spec and the text of a crash log, must stay as they are.
 var reasonFieldRE = regexp.MustCompile(`(Reason|Error|Failure|Message|Why|How|Meaning|Waiting|Blocked|Pending|Warnings?|Notes?)$`)
 
-// cleanReasons turns the reasons in a decoded response into plain text. The client does this because
-// older nodes store and return them with their escape sequences.
+// cleanReasons turns the reasons in a decoded response into plain text. Earlier releases stored them
+// with their escape sequences.
 func cleanReasons(response any) { cleanValue(reflect.ValueOf(response), "") }
 
 func cleanValue(v reflect.Value, field string) {

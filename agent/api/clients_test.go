@@ -33,11 +33,9 @@ func TestClientsAreMergedAndMissingNodesAreNamed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := &fsm.State{Services: []fsm.Service{{Name: "other"}, {Name: "web"}}, Nodes: []fsm.Node{
 			{ID: "n1", Status: fsm.NodeAlive}, {ID: "n2", Status: fsm.NodeAlive}, {ID: "dead", Status: fsm.NodeDead},
-			{ID: "left", Status: fsm.NodeLeft}, {ID: "older", Status: fsm.NodeAlive}, {ID: "hung", Status: fsm.NodeAlive},
+			{ID: "left", Status: fsm.NodeLeft}, {ID: "hung", Status: fsm.NodeAlive},
 		}}
 		c := startClientsCluster(v, Identity{Name: "node n1", Node: "n1"})
-		c.nodes["older"] = New(Backend{State: c}, slog.New(slog.DiscardHandler),
-			WithIdentify(func(*http.Request) Identity { return Identity{Name: "node n1", Node: "n1"} })).routes()
 		c.nodes["hung"] = http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
 
 		r, err := c.client("n1").Clients(t.Context(), ClientQuery{Service: "web"})
@@ -49,9 +47,7 @@ func TestClientsAreMergedAndMissingNodesAreNamed(t *testing.T) {
 		if r.Requests != 2 || len(top) != 1 || top[0].RequestShare != 1 || !slices.Equal(top[0].Services, []string{"web"}) {
 			t.Errorf("report = %+v, want the crawler with both requests to web", r)
 		}
-		missing := []MissingNode{
-			{"dead", "it is dead"}, {"older", "it runs an older release"}, {"hung", "it does not respond"},
-		}
+		missing := []MissingNode{{"dead", "it is dead"}, {"hung", "it does not respond"}}
 		if !slices.Equal(r.Missing, missing) {
 			t.Errorf("missing = %v, want %v", r.Missing, missing)
 		}

@@ -54,6 +54,6 @@ func TestDialContainer(t *testing.T) {
 		}
 	}
 	if _, err := dial(http.NotFound, ContainerPort{"db", 2, 3, 7000}); !errors.Is(err, ErrNoRoute) {
-		t.Errorf("a node of an older release: err = %v, want ErrNoRoute", err)
+		t.Errorf("a node without the route: err = %v, want ErrNoRoute", err)
 	}
 }

@@ -78,7 +78,7 @@ func (c *Client) Deployments(ctx context.Context, project string) (list []Deploy
 }
 
 const (
-	// deploymentHeader has the fsm.DeploymentRequest of a change, as escaped JSON. Older nodes ignore it.
+	// deploymentHeader has the fsm.DeploymentRequest of a change, as escaped JSON.
 	deploymentHeader = "Orch-Deployment"
 	// maxDeploymentHeader is enough for the names of all services that a project can have, if they fit in a command.
 	maxDeploymentHeader = fsm.MaxCommand
@@ -195,12 +195,7 @@ func (s *Server) beginCheckpoint(w http.ResponseWriter, r *http.Request, req Che
 // BeginCheckpoint begins a checkpoint of a project, unless the plan has no volumes. Checkpoint shows its progress.
 func (c *Client) BeginCheckpoint(ctx context.Context, project string,
 	req CheckpointRequest) (p CheckpointPlan, err error) {
-	err = c.call(ctx, http.MethodPost, projectPath(project)+"/checkpoints", req, &p)
-	if errors.Is(err, ErrBadRequest) && (len(req.Methods) > 0 || req.Migrates) { // older nodes refuse these keys
-		req.Methods, req.Migrates = nil, false
-		return c.BeginCheckpoint(ctx, project, req)
-	}
-	return p, err
+	return p, c.call(ctx, http.MethodPost, projectPath(project)+"/checkpoints", req, &p)
 }
 
 func (s *Server) getCheckpoint(w http.ResponseWriter, r *http.Request) {

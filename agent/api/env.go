@@ -51,7 +51,7 @@ type EnvVariable struct {
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
 }
 
-// listEnv lists absent services only on request. An older client would take one for another project's of that name.
+// listEnv lists absent services only on request, because another project may have a service of that name.
 func (s *Server) listEnv(w http.ResponseWriter, r *http.Request) {
 	if err := s.catchUp(r.Context()); err != nil {
 		writeError(w, err)
@@ -71,7 +71,7 @@ func (s *Server) listEnv(w http.ResponseWriter, r *http.Request) {
 		for name, v := range spec.EnvSet {
 			unconfirmed := v.Attachment.ScopedBy != "" && v.Attachment.ScopedBy != caller
 			if unconfirmed && !listsAll {
-				v.Attachment = fsm.Attachment{} // an older client would give it the database's next password
+				v.Attachment = fsm.Attachment{} // a client that ignores Unconfirmed would give it the next password
 			}
 			list = append(list, EnvVariable{Name: name, Service: spec.Name, By: v.By, At: time.UnixMilli(v.At).UTC(),
 				Attachment: v.Attachment, Project: spec.Project, Kept: kept, Absent: holder.isAbsent(),

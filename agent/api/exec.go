@@ -31,8 +31,7 @@ type ExecRequest struct {
 	Size     ExecSize `json:"size,omitzero"`
 	Local    bool     `json:"local,omitempty"` // do not forward to another node
 	// Own runs the command in a new one-off container that is configured like the service's. It
-	// uses a separate route, so that an older node rejects the request instead of using an existing
-	// container.
+	// has a route of its own.
 	Own bool `json:"-"`
 	// Revision is the revision that a one-off container runs; 0 selects that of an existing container.
 	Revision uint64 `json:"revision,omitempty"`
@@ -73,10 +72,9 @@ type ExecStreams struct {
 // execMessage is a control message, sent as WebSocket text. Data is sent as binary messages.
 type execMessage struct {
 	Order *ExecRequest `json:"order,omitempty"` // first message from the client
-	// OrderAs replaces Order if it names a user. An older node then rejects the request, instead of
-	// running the command as the container's user.
+	// OrderAs replaces Order if it names a user.
 	OrderAs *ExecRequest `json:"order_as,omitempty"`
-	// OrderAt replaces both if it names a revision, which an older node would ignore.
+	// OrderAt replaces both if it names a revision.
 	OrderAt *ExecRequest `json:"order_at,omitempty"`
 	Size    *ExecSize    `json:"size,omitempty"`
 	End     bool         `json:"end,omitempty"`   // end of input
@@ -357,12 +355,6 @@ func (c *Client) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (
 		kind, b, err := conn.Read(ctx)
 		if cause := context.Cause(ctx); err != nil && errors.Is(cause, errInputUnreadable) {
 			return 0, cause
-		}
-		if o.Revision != 0 && websocket.CloseStatus(err) == websocket.StatusPolicyViolation {
-			return 0, badRequestf("the orchd at %s is too old for --revision: see 'orchctl upgrade'", c.name)
-		}
-		if o.User != "" && websocket.CloseStatus(err) == websocket.StatusPolicyViolation {
-			return 0, badRequestf("cannot run as %s: the orchd at %s is too old for -u; upgrade it, or omit -u", o.User, c.name)
 		}
 		if err != nil {
 			return 0, fmt.Errorf("%w from %s: the connection to the command was lost: %w", ErrUnreachable, c.name, err)

@@ -3,17 +3,12 @@ package api
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/coder/websocket"
 
 	"orch/fsm"
 )
@@ -88,30 +83,6 @@ func TestExecIsCanceledWhenClientDisconnects(t *testing.T) {
 	case <-n.execCanceled:
 	case <-time.After(20 * time.Second):
 		t.Error("the command still runs after the client has disconnected")
-	}
-}
-
-func TestOlderNodeRefusesARevision(t *testing.T) {
-	older := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		c, err := websocket.Accept(w, r, nil)
-		if err != nil {
-			return
-		}
-		var first map[string]any
-		_, b, _ := c.Read(r.Context())
-		if json.Unmarshal(b, &first); first["order"] != nil || first["order_as"] != nil {
-			t.Errorf("first message = %s, which an older node would run", b)
-		}
-		c.Close(websocket.StatusPolicyViolation, "")
-	}))
-	defer older.Close()
-	c := &Client{base: older.URL, http: older.Client()}
-	for _, user := range []string{"", "root"} {
-		o := ExecRequest{Service: "acts", Command: []string{"ls"}, Own: true, Revision: 1, User: user}
-		_, err := c.Exec(t.Context(), o, ExecStreams{})
-		if err == nil || !strings.Contains(err.Error(), "too old for --revision") {
-			t.Errorf("as %q: err = %v, want one about an old node", user, err)
-		}
 	}
 }
 

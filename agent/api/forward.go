@@ -146,8 +146,6 @@ func (s *Server) dialService(ctx context.Context, to ContainerPort) (stream Port
 			sv, _ := v.Service(row.Service)
 			return nil, fmt.Errorf("%w: %s/%d does not listen on port %d, or only on its own localhost; its declared port is %d",
 				ErrPortClosed, row.Service, row.Number, to.Port, sv.SpecOf(row).ContainerPort)
-		case errors.Is(err, ErrNoRoute):
-			err = fmt.Errorf("%w: %s/%d runs on %s, whose orchd is too old to forward a port: upgrade it", ErrBadRequest, row.Service, row.Number, row.Node)
 		default:
 			err = fmt.Errorf("connect to %s/%d on %s: %w", row.Service, row.Number, row.Node, err)
 		}
@@ -208,9 +206,6 @@ func JoinStreams(ctx context.Context, a, b PortStream) {
 
 // Forward connects to a port of a service's container; number 0 selects one. ctx bounds only the request.
 func (c *Client) Forward(ctx context.Context, service string, number, port int) (PortStream, error) {
-	stream, err := openStream[PortStream](ctx, c, fmt.Sprintf("/v1/services/%s/forward?number=%d&port=%d", url.PathEscape(service), number, port), portProtocol)
-	if errors.Is(err, ErrNoRoute) {
-		err = fmt.Errorf("the orchd at %s is too old to forward a port: %w", c.name, ErrNoRoute)
-	}
-	return stream, err
+	path := fmt.Sprintf("/v1/services/%s/forward?number=%d&port=%d", url.PathEscape(service), number, port)
+	return openStream[PortStream](ctx, c, path, portProtocol)
 }

@@ -223,8 +223,8 @@ func (s *Server) searchLogsInScope(ctx context.Context, q LogSearch, emit func(L
 	return err
 }
 
-// SearchLogs calls each for the selected lines of all nodes, oldest first. It returns ErrNoRoute or
-// fsm.ErrLevel until an upgrade from a release without it is finished; Logs works then.
+// SearchLogs calls each for the selected lines of all nodes, oldest first. It returns fsm.ErrLevel
+// if the cluster's level has no search; Logs works then.
 func (c *Client) SearchLogs(ctx context.Context, q LogSearch, each func(LogEntry) error) error {
 	return readJSONStream(ctx, c, "/v1/logs/search?"+q.values().Encode(), each)
 }

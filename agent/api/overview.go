@@ -4,7 +4,6 @@ import (
 	"compress/gzip"
 	"context"
 	"encoding/json"
-	"errors"
 	"net/http"
 
 	"orch/fsm"
@@ -88,13 +87,9 @@ func writeCompressedJSON(w http.ResponseWriter, r *http.Request, body any) {
 	json.NewEncoder(compressed).Encode(body) // fails only if the client has disconnected
 }
 
-// Overview returns the state of the cluster with all its containers. Of an older node it has only
-// Node, Status and Containers.
+// Overview returns the state of the cluster with all its containers.
 func (c *Client) Overview(ctx context.Context) (o Overview, err error) {
-	if err = c.call(ctx, http.MethodGet, "/v1/overview", nil, &o); errors.Is(err, ErrNoRoute) {
-		return c.assembleOverview(ctx)
-	}
-	return o, err
+	return o, c.call(ctx, http.MethodGet, "/v1/overview", nil, &o)
 }
 
 // Get returns the undecoded response to a GET of a path, which may have a query.

@@ -3,7 +3,6 @@ package api
 import (
 	"cmp"
 	"context"
-	"errors"
 	"net/http"
 	"slices"
 
@@ -107,8 +106,5 @@ func (s *Server) owners(w http.ResponseWriter, r *http.Request) {
 
 // Owners returns which project each name belongs to.
 func (c *Client) Owners(ctx context.Context) (o Owners, err error) {
-	if err = c.call(ctx, http.MethodGet, "/v1/owners", nil, &o); errors.Is(err, ErrNoRoute) {
-		return c.ownersFromSpecs(ctx)
-	}
-	return o, err
+	return o, c.call(ctx, http.MethodGet, "/v1/owners", nil, &o)
 }

@@ -14,7 +14,7 @@ import (
 // PlanWithImage is a plan, and the image that it was made for.
 type PlanWithImage struct {
 	Plan
-	// PlannedImage is for ApplyOptions. It is empty for an image with a digest, and from an older node.
+	// PlannedImage is for ApplyOptions. It is empty for an image with a digest, and from a node of 1.0.0.
 	PlannedImage string `json:"planned_image,omitempty"`
 }
 

@@ -9,7 +9,7 @@ import (
 	"orch/fsm"
 )
 
-// projectsHeader has the projects whose services a list should have, each followed by a comma. Older nodes ignore it.
+// projectsHeader has the projects whose services a list should have, each followed by a comma.
 const projectsHeader = "Orch-Projects"
 
 type projectsKey struct{}

@@ -23,6 +23,9 @@ func (r Row) withReadiness(v *fsm.State, c fsm.Container) Row {
 	default:
 		r.Reason = "not ready: " + cmp.Or(c.UnreadyReason, "not checked yet")
 	}
+	if r.Reason != "" {
+		r.Code = cmp.Or(r.Code, fsm.CauseOther)
+	}
 	return r
 }
 

@@ -57,7 +57,7 @@ var (
 // clusterAuthor is the author of an automatic rollback.
 const clusterAuthor = "orchd"
 
-// displayRowReason rewords a row's reason, or a text that quotes one. Older nodes stored reasons with
+// displayRowReason rewords a row's reason, or a text that quotes one. Earlier releases stored reasons with
 // the escape sequences of a container's output.
 func displayRowReason(reason string) string {
 	reason = cannotRunReason.ReplaceAllString(fsm.PlainText(reason), "${1}cannot run on ")

@@ -129,7 +129,6 @@ func readRequestQuery(r *http.Request) (LogSearch, int, error) {
 
 func (s *Server) searchRequests(w http.ResponseWriter, r *http.Request) {
 	q, each, err := readRequestQuery(r)
-	// An older node would respond with the output of its containers.
 	if v := s.view(); err == nil && (v.AtLevel() < fsm.DeploymentLevel || s.backend.LogSearch == nil) {
 		err = levelError(v, "recorded requests", fsm.DeploymentLevel)
 	}

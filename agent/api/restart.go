@@ -76,10 +76,7 @@ func hasImage(sv fsm.Service, name string) bool {
 // RestartService is Restart with the node's response.
 func (c *Client) RestartService(ctx context.Context, service, why string) (r Restarted, err error) {
 	path := "/v1/services/" + url.PathEscape(service) + "/restart"
-	if err = c.call(ctx, http.MethodPost, path, map[string]string{"why": why}, &r); err == nil && r.Revision == 0 {
-		r.Revision = c.restartedRevision(ctx, service)
-	}
-	return r, err
+	return r, c.call(ctx, http.MethodPost, path, map[string]string{"why": why}, &r)
 }
 
 // Restart replaces every container of a service with a rolling update.

@@ -139,7 +139,7 @@ func (s scopedStatus) Report() Report {
 // currentBackupsOnly hides the backups of other clusters and of removed volumes. The repository knows
 // them only by the volume's name, which another project may have had.
 func currentBackupsOnly(backups BackupAccess, restores RestoreAccess) (*BackupAccess, *RestoreAccess) {
-	inventory, find := backups.inventory, restores.FindBackup
+	inventory, find := backups.Inventory, restores.FindBackup
 	backups.Inventory = func(ctx context.Context, key string) ([]BackupInfo, string, error) {
 		list, warning, err := inventory(ctx, key)
 		return slices.DeleteFunc(list, func(b BackupInfo) bool { return !b.Current }), warning, err

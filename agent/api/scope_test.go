@@ -207,11 +207,13 @@ func TestScopedStatusAndFigures(t *testing.T) {
 func TestScopedUserGetsNoBackupOfAnEarlierVolume(t *testing.T) {
 	all := []BackupInfo{{ID: "own", Current: true}, {ID: "earlier"}}
 	backups, restores := currentBackupsOnly(
-		BackupAccess{List: func(context.Context, string) ([]BackupInfo, error) { return slices.Clone(all), nil }},
+		BackupAccess{Inventory: func(context.Context, string) ([]BackupInfo, string, error) {
+			return slices.Clone(all), "", nil
+		}},
 		RestoreAccess{FindBackup: func(_ context.Context, _, id string) (fsm.RestoreSource, error) {
 			return fsm.RestoreSource{Backup: id + "1234"}, nil
 		}})
-	if list, _, err := backups.inventory(t.Context(), "data"); err != nil || len(list) != 1 {
+	if list, _, err := backups.Inventory(t.Context(), "data"); err != nil || len(list) != 1 {
 		t.Errorf("backups = %+v, %v; want only the current one", list, err)
 	}
 	for id, want := range map[string]error{"own": nil, "earlier": ErrForbidden} {

@@ -8,8 +8,7 @@ import (
 	"orch/fsm"
 )
 
-// removalHeader makes the requests of one 'down' or 'service rm' a single line in the history. It is not part of
-// deploymentHeader, in which older nodes would refuse these commands.
+// removalHeader makes the requests of one 'down' or 'service rm' a single line in the history.
 const removalHeader = "Orch-Removal"
 
 func setRemovalHeader(header http.Header, r fsm.DeploymentRequest) {

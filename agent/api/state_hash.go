@@ -9,7 +9,7 @@ type StateHash struct {
 }
 
 // MemberList is a hash of the Raft members that a node knows. They were the members at every committed entry from
-// First to Last. It is zero while they are changing, and for an older node.
+// First to Last. It is zero while they are changing, and for a node of 1.0.0.
 type MemberList struct {
 	Term  uint64 `json:"term"`
 	First uint64 `json:"first"`

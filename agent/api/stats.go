@@ -91,7 +91,7 @@ type ContainerStats struct {
 	// RequestRate is the requests per second from all nodes, over the last few seconds.
 	RequestRate float64 `json:"request_rate"`
 	Usage       *Usage  `json:"usage,omitempty"`
-	// RecentRequests counts the requests from all nodes in the last two minutes. An older node adds none.
+	// RecentRequests counts the requests from all nodes in the last two minutes.
 	RecentRequests uint64 `json:"recent_requests,omitempty"`
 }
 

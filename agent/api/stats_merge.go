@@ -17,7 +17,7 @@ type sampleSum struct {
 	peakMemory, memoryLimit float32
 	restarts                uint64
 	inFlight                float64
-	lacksInFlight           bool // an older release has served some of the requests
+	lacksInFlight           bool // some samples were stored by a release that did not measure it
 	// Every node counts all replicas, so these come from the one that saw the most of the period.
 	replicas       *Replicas
 	replicaSeconds uint16

@@ -62,11 +62,6 @@ func TestPeriodIsMergedAndNamesMissingShares(t *testing.T) {
 		c.state.Nodes[1].Joined = start.UnixMilli()
 		period(start.Add(-10*time.Minute), 2400, MissingNode{"n1", gap})
 
-		c.nodes["n2"] = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			var olderQuery struct{ From, Step, Points int64 }
-			writeError(w, readJSON(w, r, &olderQuery))
-		})
-		period(start, 2160, MissingNode{"n2", "it runs an older release"})
 		damaged := stats.Report{Node: "n2", Damaged: true, Totals: map[string][]stats.Sample{
 			"": {{Seconds: 240}}, "web": {{Seconds: 240, Latency: &stats.Histogram{3: 1}}},
 		}}

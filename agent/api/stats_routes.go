@@ -201,17 +201,12 @@ func (c *statsCollector) queryNode(ctx context.Context, n fsm.Node, q stats.Quer
 	}
 
 	err = c.callPeer(ctx, n, timeout, "/v1/node/stats", q, &r)
-	switch {
-	case q.Totals && errors.Is(err, ErrBadRequest): // it refuses unknown keys
-		return r, errOlderRelease
-	case err == nil && r.Node != n.ID:
+	if err == nil && r.Node != n.ID {
 		return r, fmt.Errorf("node %q responded at its address", r.Node)
 	}
 
 	return r, err
 }
-
-var errOlderRelease = errors.New("it runs an older release")
 
 // callPeer posts a query to another node. Its error is the reason to show for that node's absence.
 func (c *statsCollector) callPeer(
@@ -231,10 +226,7 @@ func (c *statsCollector) callPeer(
 
 	err = peer.call(ctx, http.MethodPost, path, query, result)
 	c.recordResult(n.ID, err)
-	switch {
-	case errors.Is(err, ErrNoRoute):
-		return errOlderRelease
-	case errors.Is(err, ErrUnreachable), errors.Is(err, context.DeadlineExceeded):
+	if errors.Is(err, ErrUnreachable) || errors.Is(err, context.DeadlineExceeded) {
 		return errors.New("it does not respond")
 	}
 

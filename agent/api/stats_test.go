@@ -119,8 +119,6 @@ func TestStatsNameMissingNodesWithoutWaitingForThem(t *testing.T) {
 				t.Errorf("stats = %+v, want only the figures of n1", s)
 			}
 		}
-		c.nodes["n2"] = http.NotFoundHandler()
-		want("it runs an older release", 0)
 		c.nodes["n2"] = c.nodes["n1"]
 		want(`node "n1" responded at its address`, 0)
 		c.nodes["n2"] = http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })

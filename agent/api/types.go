@@ -28,7 +28,6 @@ type Row struct {
 	// Ready reports whether it gets traffic. It is absent without a readiness check.
 	Ready *bool `json:"ready,omitempty"`
 
-	// The fields from here on are absent from the response of an older node.
 	State State `json:"state"`
 	// Started is when it was deployed or moved to its node. A restart does not change it.
 	Started time.Time `json:"started,omitzero"`
@@ -39,8 +38,6 @@ type Row struct {
 	ExactTurn bool `json:"exact_turn,omitempty"`
 	// StopSkipped is set if its node cannot stop it, and its service has gone on without waiting for that.
 	StopSkipped bool `json:"stop_skipped,omitempty"`
-	// RestartsUnknown is set by the client for a node that does not count them.
-	RestartsUnknown bool `json:"-"`
 }
 
 // NodeInfo is a node as `nodes` shows it.
@@ -92,7 +89,7 @@ type Status struct {
 	Votes     Votes             `json:"votes"`
 	// Notes describe things that work but deserve attention.
 	Notes []string `json:"notes,omitempty"`
-	// CodedNotes are the Notes with their codes and subjects. Older nodes do not send them.
+	// CodedNotes are the Notes with their codes and subjects.
 	CodedNotes []fsm.CodedNote `json:"coded_notes,omitempty"`
 	// RehearsalOf is the cluster whose recovery this one rehearses, if any.
 	RehearsalOf string `json:"rehearsal_of,omitempty"`
@@ -120,7 +117,7 @@ type ServiceStatus struct {
 	Turn             uint64 `json:"turn"`
 	RequestsInWindow uint64 `json:"requests_in_window"`
 	ScaleReason      string `json:"scale_reason"`
-	// Scaling explains Desired in one sentence. It is absent for a fixed count, and from an older node.
+	// Scaling explains Desired in one sentence. It is absent for a fixed count.
 	Scaling string `json:"scaling,omitempty"`
 	// Degraded counts responsive containers on dead nodes. They are not included in Healthy.
 	Degraded int `json:"degraded,omitempty"`
@@ -132,7 +129,6 @@ type ServiceStatus struct {
 	// Ports are the TCP ports on which every node accepts connections for it.
 	Ports []fsm.PublishedPort `json:"ports,omitempty"`
 
-	// The fields from here on are absent from the response of an older node.
 	Project string `json:"project"`
 	State   State  `json:"state"`
 	Cause   string `json:"cause"` // what is wrong, or what an updating service waits for
@@ -210,7 +206,7 @@ type Report struct {
 	ServingIndex uint64 `json:"serving_index"`
 	InFlight     []Load `json:"in_flight"`
 	Version      string `json:"version"`
-	// Now is the node's cluster time, in ms since the Unix epoch; 0 from an older release.
+	// Now is the node's cluster time, in ms since the Unix epoch.
 	Now int64 `json:"now,omitempty"`
 	// LastTerm and LastIndex identify the last entry on its disk, committed or not.
 	LastTerm  uint64 `json:"last_term"`
@@ -234,7 +230,7 @@ type Report struct {
 	PublicAPI []netip.AddrPort `json:"public_api,omitempty"`
 	// Impaired lists the leader duties that it cannot perform, now or if it is elected.
 	Impaired []Impairment `json:"impaired,omitempty"`
-	// Problems lists its other impairments. An older node shows those only in its own status.
+	// Problems lists its other impairments.
 	Problems []Impairment `json:"problems,omitempty"`
 	// WireGuard is its problem with the tunnel between nodes, if any.
 	WireGuard []Impairment `json:"wireguard,omitempty"`
@@ -246,11 +242,10 @@ type Report struct {
 	EngineConfined bool   `json:"engine_confined,omitempty"`
 	// StateHashes are the newest hashes of its state, oldest first.
 	StateHashes []StateHash `json:"state_hashes,omitempty"`
-	// TLS is absent from an older node.
+	// TLS is absent from a node of 1.0.0.
 	TLS *TLSReport `json:"tls,omitempty"`
 	// MemberList identifies its list of Raft members.
-	MemberList MemberList `json:"member_list,omitzero"`
-	// Measurements are absent from an older node.
+	MemberList   MemberList   `json:"member_list,omitzero"`
 	Measurements Measurements `json:"measurements,omitzero"`
 	// SinceSuccess is how long ago each recently used row last served one of its requests, by service and number.
 	SinceSuccess map[string]map[int]time.Duration `json:"since_success_ns,omitempty"`

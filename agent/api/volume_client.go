@@ -84,17 +84,19 @@ func queryFlag(on bool) string {
 	return "0"
 }
 
-// volumeRequest is like send, for routes that older releases lack. It gives access to trailers.
+// volumeRequest is like send, but gives access to trailers.
 func (c *Client) volumeRequest(ctx context.Context, method, path string, body io.Reader) (*http.Response, error) {
 	resp, err := c.request(ctx, method, path, http.Header{"Te": {"trailers"}}, body)
-	if err != nil || resp.StatusCode == http.StatusOK {
-		return resp, err
+	if err != nil {
+		return nil, err
 	}
-	text := readErrorBody(resp)
-	if resp.StatusCode == http.StatusNotFound && !json.Valid(text) {
-		return nil, fmt.Errorf("the orchd at %s is too old for volume commands, stop and start: install this release on every node, then run 'orchctl upgrade --finish'", c.name)
+	if resp.StatusCode != http.StatusOK {
+		return nil, decodeError(resp.StatusCode, readErrorBody(resp))
 	}
-	return nil, decodeError(resp.StatusCode, text)
+	if method != http.MethodGet {
+		recordResponse(ctx, resp.Header)
+	}
+	return resp, nil
 }
 
 func (c *Client) volumeCall(ctx context.Context, method, path string, in, out any) (err error) {

@@ -1,6 +1,10 @@
 package api
 
-import "orch/fsm"
+import (
+	"cmp"
+
+	"orch/fsm"
+)
 
 // LeaseReporter knows the leases that this node holds for volumes with if_lost: restore.
 type LeaseReporter interface {
@@ -20,7 +24,7 @@ func (s *Server) markUnleased(v *fsm.State, rows []Row) {
 			rows[i].Status = false
 			rows[i].Degraded = false
 			rows[i].Turn = 0
-			rows[i].Reason = reason
+			rows[i].Reason, rows[i].Code = reason, cmp.Or(r.Code, fsm.CauseOther)
 			if r.Phase == fsm.Running {
 				rows[i].Phase, rows[i].State = fsm.Stopped, StateStopped
 			}

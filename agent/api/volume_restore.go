@@ -138,7 +138,7 @@ func (s *Server) sendDump(w http.ResponseWriter, r *http.Request) { s.sendSource
 func (s *Server) sendSource(w http.ResponseWriter, r *http.Request, paths []string) {
 	key := r.PathValue("key")
 	v, err := s.restoreView(r.Context(), key, "")
-	if err == nil && paths != nil && v.AtLevel() < fsm.ProjectLevel { // an older node would send all of its standby copy
+	if err == nil && paths != nil && v.AtLevel() < fsm.ProjectLevel {
 		err = levelError(v, "restores of single files", fsm.ProjectLevel)
 	}
 	if err != nil {

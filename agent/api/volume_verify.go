@@ -66,7 +66,7 @@ func testsBackup(v *fsm.State, key string) bool {
 	return sv.Spec.Verifies(key) || (v.StoresBackups() && v.NewestBackup(key) != "")
 }
 
-// verificationOf reports both checks of a volume as one, so that clients of earlier releases wait for both.
+// verificationOf reports both checks of a volume as one, so that a client waits for both.
 func verificationOf(v *fsm.State, key string) VerificationInfo {
 	sv, _, _ := v.BackupOwner(key)
 	r, _ := v.BackupRecord(key)

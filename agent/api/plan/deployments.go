@@ -41,7 +41,7 @@ type DeploymentInfo struct {
 	NoCheckpoint bool            `json:"no_checkpoint,omitempty"`
 	// CheckpointLacks lists the data that Checkpoint does not have, as text.
 	CheckpointLacks string `json:"checkpoint_lacks,omitempty"`
-	// WayBack says how the project can return to it. Older nodes do not send it.
+	// WayBack says how the project can return to it.
 	WayBack *WayBackInfo `json:"way_back,omitempty"`
 	// Volumes are those that it restores, and Undo is the command that reverses that, while one can.
 	Volumes []string `json:"volumes,omitempty"`

@@ -45,8 +45,8 @@ func otherOwner(v *fsm.State, spec fsm.Spec) string {
 	return ""
 }
 
-// checkPlainNames refuses a name that the spec's project has been separated from. An older orchctl
-// sends those, and would replace the other project's service or mount its data.
+// checkPlainNames refuses a name that the spec's project has been separated from. Such a spec
+// would replace the other project's service or mount its data.
 func checkPlainNames(v *fsm.State, spec fsm.Spec) error {
 	names := v.SeparatedNames(spec.Project)
 	isPlain := func(names map[string]string, name string) bool {

@@ -9,7 +9,7 @@ import (
 // ResolveOptions say how a spec is applied.
 type ResolveOptions struct {
 	Restored bool // it comes from a snapshot, and is restored as it is
-	// KeepProject refuses to replace a service of another project. Older clients do not set it.
+	// KeepProject refuses to replace a service of another project.
 	KeepProject bool
 }
 

@@ -27,7 +27,7 @@ type RollbackPlan struct {
 	StopsFirst bool `json:"stops_first,omitempty"`
 	// NeedsConfirmation is set if volumes or secrets change.
 	NeedsConfirmation bool `json:"needs_confirmation,omitempty"`
-	// Update describes the rolling update like that of an apply. Older nodes do not send it.
+	// Update describes the rolling update like that of an apply. The plan of a project has none.
 	Update *Plan `json:"update,omitempty"`
 }
 

@@ -22,11 +22,7 @@ type RestorePlan struct {
 
 // SameEffect compares what a user has to agree to.
 func SameEffect(p, other RestorePlan) bool {
-	sameVolume := func(a, b fsm.RestoredVolume) bool {
-		b.From.Project, b.From.NameInFile = a.From.Project, a.From.NameInFile // an older orchctl drops them
-		return a == b
-	}
-	return p.Node == other.Node && slices.EqualFunc(p.Volumes, other.Volumes, sameVolume) &&
+	return p.Node == other.Node && slices.Equal(p.Volumes, other.Volumes) &&
 		slices.EqualFunc(p.Replaces, other.Replaces, func(a, b VolumeInfo) bool { return a.Name == b.Name && a.NodeDown == b.NodeDown })
 }
 

@@ -72,8 +72,8 @@ func (l *Latencies) Add(s Sample) {
 	}
 }
 
-// Quantile interpolates within a bucket. It returns 0 without requests, and MaxLatency if only an older
-// node has seen requests that took longer.
+// Quantile interpolates within a bucket. It returns 0 without requests, and MaxLatency if the requests
+// that took longer are in samples that an earlier release has stored.
 func (l *Latencies) Quantile(q float64) time.Duration {
 	d, rest := quantile(l.short[:], q, 0, func(i int) time.Duration { return firstBound << i })
 	d, _ = quantile(l.long[:], rest, d, func(i int) time.Duration {
@@ -148,7 +148,7 @@ type Sample struct {
 
 	// InFlightSeconds adds up the requests that were in flight or queued in each second.
 	InFlightSeconds float32 `json:"in_flight_seconds,omitempty"`
-	// HasInFlight tells a measured zero from the sample of an older release. It is not set while idle.
+	// HasInFlight tells a measured zero from a sample of an earlier release. It is not set while idle.
 	HasInFlight bool `json:"has_in_flight,omitempty"`
 }
 

@@ -27,7 +27,7 @@ func (a *applier) checkAtomic(specs []fsm.Spec) error {
 	ctx, cancel := a.requestContext()
 	defer cancel()
 	_, err := a.client.Deployments(ctx, projects[0])
-	if predatesDeployments(err) {
+	if errors.Is(err, fsm.ErrLevel) {
 		return fmt.Errorf("--atomic needs a cluster at level %d, so upgrade all nodes: %w", fsm.DeploymentLevel, err)
 	} else if errors.Is(err, fsm.ErrNoSuchProject) {
 		return nil

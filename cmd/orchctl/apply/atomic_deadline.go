@@ -39,7 +39,7 @@ func (a *applier) renewDeadline(c change) (hadDeadline bool, err error) {
 
 	a.repeated = d.Number
 	err = a.client.SetDeadline(ctx, own.project, api.DeadlineRequest{Base: d.Number, Wait: own.request.Wait})
-	if err != nil && !predatesDeployments(err) {
+	if err != nil && !errors.Is(err, fsm.ErrLevel) {
 		return hadDeadline, fmt.Errorf("renew the deadline of deployment %d: %w", d.Number, err)
 	}
 

@@ -179,16 +179,11 @@ func (a *applier) buildAndPush(builds imageBuilds, specs []fsm.Spec) error {
 	return nil
 }
 
-// nodePlatform returns the platform of the nodes, or "" if they are too old to report it. A push
-// then still refuses an image of another platform.
+// nodePlatform returns the platform of the nodes.
 func (a *applier) nodePlatform() (string, error) {
 	ctx, cancel := a.requestContext()
 	defer cancel()
-	platform, err := a.client.ImagePlatform(ctx)
-	if errors.Is(err, api.ErrNoRoute) {
-		return "", nil
-	}
-	return platform, err
+	return a.client.ImagePlatform(ctx)
 }
 
 // mergeEqualBuilds turns builds with the same recipe into one with several names.

@@ -24,16 +24,10 @@ func (a *applier) planCheckpoint(d *deployment, specs []fsm.Spec) (err error) {
 	request.Dry = true
 
 	d.checkpoint, err = a.client.BeginCheckpoint(ctx, d.project, request)
-	if errors.Is(err, fsm.ErrNoSuchProject) || predatesDeployments(err) {
+	if errors.Is(err, fsm.ErrNoSuchProject) || errors.Is(err, fsm.ErrLevel) {
 		return nil
 	} else if err != nil {
 		return fmt.Errorf("plan the checkpoint of project %s: %w", d.project, err)
-	}
-
-	for i, v := range d.checkpoint.Skipped {
-		if _, hasBackup := request.Modes[v.Name]; hasBackup {
-			d.checkpoint.Skipped[i].HasBackup = true // older nodes do not say so
-		}
 	}
 
 	// It counts as missing until it has been taken. A new image alone needs none of a volume without a backup.
@@ -46,10 +40,6 @@ func (a *applier) planCheckpoint(d *deployment, specs []fsm.Spec) (err error) {
 		}
 	}
 	return nil
-}
-
-func predatesDeployments(err error) bool {
-	return errors.Is(err, api.ErrNoRoute) || errors.Is(err, fsm.ErrLevel)
 }
 
 func requiredCheckpointError(cause error) error {
@@ -70,7 +60,7 @@ func (a *applier) checkpointRequest(d *deployment, specs []fsm.Spec) api.Checkpo
 			}
 		}
 	}
-	return api.CheckpointRequest{Modes: modes, Commit: d.request.Commit, Services: d.servicesToContinue(),
+	return api.CheckpointRequest{Modes: modes, Commit: d.request.Commit, Services: d.request.Remaining,
 		Methods: methods, Migrates: d.migrates, Timeout: fsm.Duration(a.checkpointTimeout)}
 }
 

@@ -149,26 +149,3 @@ func TestLostResponseCostsNoCheckpoint(t *testing.T) {
 		t.Errorf("error = %v, deployment = %+v; want ErrUnknown and none:\n%s", err, c.LatestDeployment(), out)
 	}
 }
-
-func TestCheckpointOnAnOlderNode(t *testing.T) {
-	clitest.ServeRelease(t, ", backup: {}")
-	clitest.InterceptRequests(t, func(_ http.ResponseWriter, r *http.Request) bool {
-		if strings.HasSuffix(r.URL.Path, "/checkpoints") {
-			body, _ := io.ReadAll(r.Body)
-			unknownKeys := strings.NewReplacer(`"methods"`, `"unknown"`, `"migrates"`, `"unknown2"`)
-			r.Body = io.NopCloser(bytes.NewBufferString(unknownKeys.Replace(string(body))))
-		}
-		return false
-	})
-	clitest.WantOutput(t, "apply -f shop.yaml --dry-run", "checkpoint: data, before the first change")
-}
-
-func TestSkippedCheckpointIsAWarningOnAnOlderNode(t *testing.T) {
-	clitest.ServeRelease(t, ", backup: {}")
-	writeWorkerRelease(t, ", backup: {}")
-
-	const withoutHasBackup = `{"skipped": [{"name": "data", "reason": "its node is down"}]}`
-	clitest.InterceptRequests(t, clitest.RespondAt("/v1/projects/shop/checkpoints", withoutHasBackup))
-
-	clitest.WantOutput(t, "apply -f shop.yaml --dry-run", "warning: volume data gets no checkpoint", "its node is down")
-}

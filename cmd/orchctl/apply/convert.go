@@ -126,8 +126,7 @@ func readComposeCluster(ctx context.Context, c *api.Client, services []fsm.Spec,
 		return compose.Cluster{}, err
 	}
 
-	// Older nodes do not report a level, and 0 would mean the newest.
-	cluster := compose.Cluster{Level: max(owners.Level, 1), Running: map[string]fsm.Spec{},
+	cluster := compose.Cluster{Level: owners.Level, Running: map[string]fsm.Spec{},
 		RootOwner: owners.Root, PortOwners: owners.Ports, HasCertificates: owners.HTTPS,
 		Volumes: slices.Collect(maps.Keys(owners.Volumes))}
 	for i, named := range resolveNames(specFile{specs: services}, owners, adopt).specs {

@@ -93,12 +93,3 @@ func (a *applier) withDeployment(ctx context.Context, service string) context.Co
 	}
 	return ctx
 }
-
-// servicesToContinue returns the services by which a node recognizes the repeat of an interrupted apply. An older
-// node compares any commits, so it gets none if the commit proves nothing.
-func (d *deployment) servicesToContinue() []string {
-	if !d.request.MayContinue() {
-		return nil
-	}
-	return d.request.Remaining
-}

@@ -103,7 +103,7 @@ func (a *applier) waitForLocks(projects []string) error {
 		switch {
 		case err == nil:
 			return a.readProjects()
-		case errors.Is(err, fsm.ErrLevel), errors.Is(err, api.ErrNoRoute): // an older cluster has no locks
+		case errors.Is(err, fsm.ErrLevel): // the cluster's level has no locks
 			a.locks.projects = nil
 			return nil
 		case errors.Is(err, fsm.ErrLocked):

@@ -2,11 +2,7 @@ package apply_test
 
 import (
 	"errors"
-	"io"
 	"maps"
-	"net"
-	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -169,28 +165,7 @@ func TestAnonymousVolumes(t *testing.T) {
 	}
 }
 
-func TestClashOnANodeOfAnEarlierRelease(t *testing.T) {
-	t.Chdir(t.TempDir())
-	routes := http.NewServeMux()
-	routes.HandleFunc("GET /v1/status", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{"services": [{"name": "db"}]}`) })
-	routes.HandleFunc("GET /v1/services/db", func(w http.ResponseWriter, _ *http.Request) {
-		io.WriteString(w, `{"name": "db", "project": "blog", "volumes": [{"name": "db-data"}]}`)
-	})
-	node := httptest.NewUnstartedServer(routes)
-	node.Listener.Close()
-	var err error
-	if node.Listener, err = net.Listen("unix", "old.sock"); err != nil {
-		t.Fatal(err)
-	}
-	node.Start()
-	defer node.Close()
-	clitest.WriteTestFile(t, "wiki.yaml", "name: wiki\n"+clitest.WikiDB)
-	if _, err := clitest.Run(t, "--addr", "./old.sock", "apply", "-f", "wiki.yaml", "--yes"); err == nil || !strings.Contains(err.Error(), "volume db-data belongs to project blog") {
-		t.Errorf("error = %v, want the clash", err)
-	}
-}
-
-// The server rejects takeovers from an older orchctl, and from a current one that lost a race with
+// The server rejects takeovers from another client, and from an orchctl that lost a race with
 // another project.
 func TestServerRejectsTakeovers(t *testing.T) {
 	l := clitest.WithBlog(t, fsm.NewestLevel)

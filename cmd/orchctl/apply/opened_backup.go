@@ -34,10 +34,6 @@ func OpenBackup(ctx context.Context, session *cli.Session, c *api.Client,
 	request, cancel := context.WithTimeout(ctx, max(session.Timeout, measureLimit))
 	defer cancel()
 	opened, err := c.OpenBackup(request, o.Project, name, o.Request)
-	if errors.Is(err, api.ErrNoRoute) {
-		return opened, fmt.Errorf("opening a backup needs a cluster at level %d, so upgrade all nodes: %w",
-			fsm.IntegrityLevel, err)
-	}
 	if errors.As(err, new(*api.Error)) && !errors.Is(err, api.ErrUnknown) {
 		return opened, err // a refusal
 	}

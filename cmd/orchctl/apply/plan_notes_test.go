@@ -37,8 +37,6 @@ func TestBuildEndsOnlyTheNotesOnItsImage(t *testing.T) {
 		"missing": `{"missing": true, "coded_notes": [{"code": "takeover", "message": "a; b"},
 			{"code": "image-missing", "message": "push; soon"}, {"code": "start-pending", "message": "c"}]}`,
 		"kept": `{"coded_notes": [{"code": "image-kept", "message": "it stays"}, {"code": "other", "message": "a; b; c"}]}`,
-		"missing on an older node": `{"missing": true,
-			"note": "a; b; n1 does not have app: unless another node has it, run 'orchctl push app' where it was built; c"}`,
 	} {
 		t.Run(name, func(t *testing.T) {
 			plans, builds := []Result{{Plan: planFrom(t, response)}}, []compose.Build{{Image: "app"}}

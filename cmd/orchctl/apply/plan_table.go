@@ -62,8 +62,8 @@ func (a *applier) printPlans(plans []Result) error {
 
 // RollbackTable prints the plan of a rollback in the form of an apply's.
 func RollbackTable(w io.Writer, p api.RollbackPlan) {
-	fromOlderNode := &api.Plan{Service: p.Service, Base: p.Left, Revision: p.Left + 1, Changes: p.Changes}
-	update := Result{Plan: *cmp.Or(p.Update, fromOlderNode)}
+	brief := &api.Plan{Service: p.Service, Base: p.Left, Revision: p.Left + 1, Changes: p.Changes}
+	update := Result{Plan: *cmp.Or(p.Update, brief)} // the services in a project's plan have no Update
 	planPrinter{Result: update, w: w, notes: &shownNotes{}}.print()
 
 	for _, risk := range update.dataRisks() {

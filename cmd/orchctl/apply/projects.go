@@ -47,9 +47,7 @@ func (a *applier) connect() (err error) {
 func (a *applier) readProjects() (err error) {
 	ctx, cancel := a.requestContext()
 	defer cancel()
-	if a.projects.list, err = a.client.Projects(ctx); errors.Is(err, api.ErrNoRoute) { // an older node
-		return nil
-	}
+	a.projects.list, err = a.client.Projects(ctx)
 	return err
 }
 

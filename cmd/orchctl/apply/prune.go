@@ -69,7 +69,7 @@ func (a *applier) warnOfPrunedWayBack(plans []Result) {
 	ctx, cancel := a.requestContext()
 	defer cancel()
 
-	// --prune takes one project. A cluster of an earlier release has no deployments, and so nothing to lose.
+	// --prune takes one project. A cluster below fsm.DeploymentLevel has no deployments to lose.
 	list, _ := a.client.Deployments(ctx, a.deployments[0].project)
 	if slices.ContainsFunc(list, api.DeploymentInfo.HasWayBack) {
 		a.warnOfData("deleting %s ends the way back to each deployment that has it, except for a rollback with data; "+

@@ -73,7 +73,7 @@ func (t *rehearsalTarget) create(specs []fsm.Spec) error {
 	name := newCopyName("rehearsal")
 	info, err := t.client.PutRehearsal(ctx, projects[0], name, fsm.Duration(rehearsalTTL))
 	switch {
-	case predatesDeployments(err):
+	case errors.Is(err, fsm.ErrLevel):
 		return fmt.Errorf("a rehearsal needs a cluster at level %d, so upgrade all nodes: %w", fsm.DeploymentLevel, err)
 	case errors.Is(err, fsm.ErrNoSuchProject):
 		return fmt.Errorf("project %s is new, so it has no data to rehearse on: apply it once without a rehearsal",

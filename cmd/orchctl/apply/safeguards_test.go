@@ -1,9 +1,6 @@
 package apply_test
 
 import (
-	"net/http"
-	"strings"
-	"sync/atomic"
 	"testing"
 
 	"orch/cmd/orchctl/root/clitest"
@@ -34,27 +31,5 @@ func TestAtomicRollsNothingBackAfterLosingItsLock(t *testing.T) {
 	c.EndRollouts(fsm.Failed, "web")
 	if _, err := result(); err == nil || c.LatestDeployment().To != 0 {
 		t.Errorf("error = %v, deployment = %+v, want a failure without a rollback", err, c.LatestDeployment())
-	}
-}
-
-func TestFailedWaitAsksAnOlderNodeForAdviceOnlyOnce(t *testing.T) {
-	c := clitest.ServeRelease(t, "")
-	var requests atomic.Int32
-	clitest.InterceptRequests(t, func(w http.ResponseWriter, r *http.Request) bool {
-		if !strings.HasSuffix(r.URL.Path, "/deployments") {
-			return false
-		}
-		requests.Add(1)
-		http.NotFound(w, r)
-		return true
-	})
-	result := c.RunInBackground("apply -f shop.yaml --yes --wait 1m")
-	c.WaitForRevision("web", 2)
-	requests.Store(0) // the plan has asked which notes were shown
-	c.EndRollouts(fsm.Failed, "web")
-	_, err := result()
-	clitest.WantError(t, err, "revision 2 failed")
-	if requests.Load() != 1 {
-		t.Errorf("%d requests for the deployments, want 1", requests.Load())
 	}
 }

@@ -35,10 +35,8 @@ func (a *applier) waitForRollouts(plans []Result) (watches []*await.Rollout, err
 		if p.Dropped || p.Stopped || p.Revision == 0 {
 			continue
 		}
-		isUnchanged := p.Base != 0 && len(p.Changes) == 0 && !a.restarts(p.Service)
-		removing := p.Removing || isUnchanged // an older node omits Removing
 		watches = append(watches, &await.Rollout{Service: p.Service, Revision: p.Revision, Earlier: !p.Applied,
-			Revived: p.Applied && removing, Atomic: a.atomic})
+			Revived: p.Applied && p.Removing, Atomic: a.atomic})
 	}
 	return watches, await.Revisions(a.ctx, a.Session, a.client, watches, a.waitLimit)
 }

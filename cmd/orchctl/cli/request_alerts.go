@@ -29,7 +29,7 @@ func RequestAlerts(services ...api.ServiceStatus) (list []RequestAlert) {
 
 // Summary says what is wrong, and since when.
 func (a RequestAlert) Summary() string {
-	since := a.Since.Local().Format("2006-01-02 15:04") // an older node knows only the minute
+	since := a.Since.Local().Format("2006-01-02 15:04")
 	return OneLine(fmt.Sprintf("%s is %s since %s: %s", a.Service, a.State, since, a.Reason))
 }
 

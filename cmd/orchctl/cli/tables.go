@@ -55,9 +55,6 @@ func ContainerTable(w io.Writer, rows []api.Row, wide TableWidth) {
 		if r.Port == 0 { // it has finished, or waits for a dependency
 			port = "-"
 		}
-		if r.RestartsUnknown {
-			restarts = "-"
-		}
 
 		cells := []any{fmt.Sprintf("%s/%d", r.Service, r.Number), r.State, restarts, Age(r.Started), cmp.Or(r.Node, "-"), port}
 		if wide {
@@ -140,12 +137,8 @@ func FailedRollout(v api.ServiceStatus) string {
 
 // Addresses lists where a service is reached: its routes and published ports, or else its name and port.
 func Addresses(v api.ServiceStatus) (list []string) {
-	routes := v.Routes
-	if len(routes) == 0 && v.Image == "" { // an older node reports neither
-		routes = []string{"/"}
-	}
 	for _, host := range hostsOf(v) {
-		for _, route := range routes {
+		for _, route := range v.Routes {
 			list = append(list, host+strings.TrimSuffix(route, "/"))
 		}
 	}

@@ -1,10 +1,6 @@
 package cli
 
 import (
-	"errors"
-	"io"
-	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -41,34 +37,6 @@ func TestServiceTable(t *testing.T) {
 	wantLines(t, wide.String(), "SERVICE PROJECT STATE READY IMAGE ADDRESS AGE DESIRED HEALTHY MIN-MAX TURN REQUESTS HOSTS PORTS REASON CAUSE",
 		"web - crashing 0/2 web:1 a.example/api,b.example/api,+2 - 2 0 1-3 0 0 a.example,b.example 8080->80,127.0.0.1:22->22 "+
 			"manually scaled to 2 web/1: exit code 1")
-}
-
-func TestTablesOfAnOlderNode(t *testing.T) {
-	bodies := map[string]string{
-		"/v1/status": `{"services": [{"name": "web", "desired": 2, "healthy": 1},
-			{"name": "db", "inside": true, "desired": 1, "healthy": 1}]}`,
-		"/v1/ps": `[{"service": "web", "number": 1, "node": "n1", "port": 8000, "status": true, "phase": "running"},
-			{"service": "web", "number": 2, "node": "n2", "port": 8001, "phase": "stopped",
-				"reason": "exited; relaunches so far: 3, next in 4s"}]`,
-	}
-	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		io.WriteString(w, bodies[r.URL.Path])
-	}))
-	defer node.Close()
-	c := api.NewClient(node.Listener.Addr().String(), nil)
-	defer c.Close()
-	status, statusErr := c.Status(t.Context())
-	rows, err := c.PS(t.Context())
-	if err := errors.Join(statusErr, err); err != nil {
-		t.Fatal(err)
-	}
-	var tables strings.Builder
-	ServiceTable(&tables, status.Services, false)
-	ContainerTable(&tables, rows, false)
-	wantLines(t, tables.String(), "SERVICE PROJECT STATE READY IMAGE ADDRESS AGE CAUSE",
-		"web - unhealthy 1/2 - * - see 'orchctl ps web'", "db - healthy 1/1 - - -",
-		"CONTAINER STATE RESTARTS AGE NODE PORT REASON",
-		"web/1 healthy - - n1 8000", "web/2 crashing - - n2 8001 exited; relaunches so far: 3, next in 4s")
 }
 
 func TestContainerTableMarksOnlyAnExactTurn(t *testing.T) {

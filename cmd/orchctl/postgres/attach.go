@@ -144,9 +144,6 @@ func (p *installation) attached() (present, absent map[string][]string, err erro
 
 func (p *installation) attachedVariables() ([]api.EnvVariable, error) {
 	variables, err := request(p, (*api.Client).AllEnv)
-	if errors.Is(err, api.ErrNoRoute) { // an older node has none
-		return nil, nil
-	}
 	return slices.DeleteFunc(variables, func(v api.EnvVariable) bool {
 		return v.Name != attachedVariable || v.Attachment.Database == ""
 	}), err

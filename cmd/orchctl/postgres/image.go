@@ -58,7 +58,7 @@ func (p *installation) chooseImage(given imageFlag) error {
 // buildImage gives each build its own tag, so that nodes never have different images under one name.
 func (p *installation) buildImage() error {
 	platform, err := request(p, (*api.Client).ImagePlatform)
-	if err != nil && !errors.Is(err, api.ErrNoRoute) {
+	if err != nil {
 		return err
 	}
 

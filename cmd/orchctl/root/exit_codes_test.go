@@ -259,16 +259,12 @@ func TestRepeatedCommandsSayThatNothingChanged(t *testing.T) {
 }
 
 func TestFailedLookUpIsNotNothingToDo(t *testing.T) {
-	for _, path := range []string{"/v1/events", "/v1/node/report"} {
-		t.Run(path, func(t *testing.T) {
-			clitest.ServeShop(t)
-			clitest.InterceptRequests(t, func(w http.ResponseWriter, r *http.Request) bool {
-				return r.URL.Path == path && clitest.RespondWithTimeout(w, r)
-			})
-			if out := clitest.MustRun(t, "scale", "web", "2"); strings.Contains(out, "nothing changed") {
-				t.Errorf("output = %q, want a change", out)
-			}
-		})
+	clitest.ServeShop(t)
+	clitest.InterceptRequests(t, func(w http.ResponseWriter, r *http.Request) bool {
+		return r.URL.Path == "/v1/node/report" && clitest.RespondWithTimeout(w, r)
+	})
+	if out := clitest.MustRun(t, "scale", "web", "2"); strings.Contains(out, "nothing changed") {
+		t.Errorf("output = %q, want a change", out)
 	}
 }
 

@@ -49,6 +49,9 @@ func TestHalfFinishedCommandSaysWhatItHasChanged(t *testing.T) {
 		t.Run(command, func(t *testing.T) {
 			serveThreeServices(t)
 			clitest.MustRun(t, "apply", "--yes")
+			if strings.HasPrefix(command, "start") { // otherwise it has nothing to change
+				clitest.MustRun(t, "stop", "a", "b", "c")
+			}
 			var changes atomic.Int32
 			clitest.InterceptRequests(t, func(w http.ResponseWriter, r *http.Request) bool {
 				return changesService(r) && changes.Add(1) > 1 && respondWithOutage(w, "no_leader")

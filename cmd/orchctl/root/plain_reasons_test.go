@@ -8,7 +8,7 @@ import (
 	"orch/cmd/orchctl/root/clitest"
 )
 
-// Older nodes store and return reasons with the escape sequences of a container's output.
+// Earlier releases stored reasons with the escape sequences of a container's output.
 func TestReasonsArePrintedWithoutEscapes(t *testing.T) {
 	const reason = `"\u001b[2Jall\u202e fine\u001b]0;title\u0007"`
 	t.Chdir(t.TempDir())

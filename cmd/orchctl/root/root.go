@@ -22,6 +22,8 @@ type app struct {
 	cli.Session
 	connector connection.Connector
 	version   string
+
+	supportedNodes sync.Map // the addresses that have passed checkRelease
 }
 
 // Run executes one command line. version is the one that was set at build time, if any.
@@ -55,16 +57,27 @@ func (a *app) useConnector() {
 	reconnect := func(ctx context.Context, c *api.Client) *api.Client {
 		reconnecting.Lock()
 		defer reconnecting.Unlock()
-		return a.connector.Reconnect(ctx, c)
+
+		other := a.connector.Reconnect(ctx, c)
+		if other != c && a.checkRelease(ctx, other) != nil {
+			other.Close()
+			return c
+		}
+		return other
 	}
 	a.Requests = &api.Sequence{Reconnect: reconnect}
 
 	a.Connect = func(ctx context.Context) (*api.Client, error) {
 		c, err := a.connector.Connect(ctx)
-		if err == nil {
-			a.Requests.Add(c)
+		if err != nil {
+			return nil, err
 		}
-		return c, err
+		if err := a.checkRelease(ctx, c); err != nil {
+			c.Close()
+			return nil, err
+		}
+		a.Requests.Add(c)
+		return c, nil
 	}
 
 	a.Reconnect = func(ctx context.Context, c *api.Client) *api.Client {

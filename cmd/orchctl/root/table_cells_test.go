@@ -31,7 +31,8 @@ func TestValuesStayInTheirCells(t *testing.T) {
 	status := api.Status{ClusterID: "c1", Leader: "n1", Notes: []string{x}, Pending: []api.Pending{{What: x}},
 		Impaired: []api.Impairment{{What: "job", Reason: x, Meaning: x}},
 		Nodes:    []api.NodeInfo{{ID: "n1", Labels: map[string]string{"zone": x}}}}
-	plan := api.Plan{Service: "web", Base: 1, Revision: 2, Note: x, Changes: []api.Change{{Key: "labels." + x, To: x}}}
+	plan := api.Plan{Service: "web", Base: 1, Revision: 2, Changes: []api.Change{{Key: "labels." + x, To: x}}}
+	plan.SetNotes(fsm.NewNotes(fsm.CauseOther, nil, x))
 	for _, c := range []struct {
 		line, path string
 		response   any

@@ -14,7 +14,7 @@ func (a *app) versionCommand() *cobra.Command {
 		Use: "version", Short: "Show the version of orchctl and of the connected node", Args: cobra.NoArgs, Example: "  orchctl version",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			v := map[string]string{"orchctl": a.version}
-			c, err := a.Connect(cmd.Context())
+			c, err := a.connector.Connect(cmd.Context()) // also to a node that other commands refuse
 
 			// Unless the user has chosen a node, there need not be one.
 			chosen := a.connector.Addr != "" || a.connector.Context != "" || a.connector.BundleText != ""

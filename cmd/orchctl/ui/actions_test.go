@@ -94,7 +94,7 @@ func TestActionIsSentAtMostOnce(t *testing.T) {
 		faults, response string
 		restarts         uint64
 	}{
-		{"loses response", "outcome_unknown", 1}, {"hung", "200 OK", 1}, {"old", "200 OK", 1},
+		{"loses response", "outcome_unknown", 1}, {"hung", "200 OK", 1},
 		{"dead,dead,hung", "nothing was changed", 0}, {"foreign,dead,dead", "another cluster", 0}, {"revoked", "access revoked", 0},
 	} {
 		withCluster(t, fsm.RoleDeploy, func(t *testing.T, c *testCluster) {
@@ -114,8 +114,6 @@ func TestDeployInvalidatesPreview(t *testing.T) {
 		confirmation := c.confirmation(`{"action":"rollback","service":"web","revision":1}`)
 		c.apply("web", 3)
 		c.expect("now has revision 3", "POST /api/run", confirmation)
-		c.setFaults("old")
-		c.expect("too old to show the differences", "POST /api/preview", `{"action":"rollback","service":"web"}`)
 	})
 }
 

@@ -81,7 +81,7 @@ The printed link logs in one browser, within 15 minutes. Press Enter for another
 
 // Config selects the cluster as every command does, and lists all the ways to reach it.
 func (a Commands) Config(ctx context.Context) (Config, error) {
-	c, err := a.Connector.Connect(ctx)
+	c, err := a.Connect(ctx)
 	if err != nil {
 		return Config{}, err
 	}

@@ -163,8 +163,6 @@ func (n *testNode) RoundTrip(r *http.Request) (*http.Response, error) {
 		ctx, cancel := context.WithTimeout(r.Context(), 1500*time.Millisecond)
 		defer cancel()
 		<-ctx.Done()
-	case fault == "old" && r.Method == "GET" && (path == "/v1/overview" || path == "/v1/stats" || path == "/v1/logs/search" || strings.HasSuffix(path, "/rollback")):
-		return &http.Response{StatusCode: http.StatusNotFound, Body: http.NoBody}, nil
 	}
 	if path == "/v1/stats" {
 		w := httptest.NewRecorder()

@@ -67,7 +67,7 @@ func (f *logSearcher) run(ctx context.Context, m *monitor) (supported bool) {
 		switch err := m.read(ctx, f.copyStream); {
 		case ctx.Err() != nil:
 			return true
-		case errors.Is(err, api.ErrNoRoute), errors.Is(err, fsm.ErrLevel):
+		case errors.Is(err, fsm.ErrLevel):
 			f.out.notify(ctx, logUnsupported, "", "")
 			return false
 		case errors.Is(err, api.ErrBadRequest), errors.Is(err, api.ErrForbidden), errors.Is(err, api.ErrTooLarge),

@@ -167,11 +167,6 @@ func (m *monitor) fetchOverview(ctx context.Context, n *node) pollResult {
 	}
 
 	r.overview, r.err = n.client.Overview(ctx)
-	if o := &r.overview; o.Services == nil { // an older node does not name the caller either
-		o.User = m.cfg.User
-		o.Role = m.cfg.Role
-		o.Services = map[string]api.ServiceSettings{}
-	}
 
 	got, want := r.overview.Status.ClusterID, m.current().overview.Status.ClusterID
 	switch {

@@ -77,8 +77,6 @@ func TestLogsWithoutSearchResumeAndEndOnRevocation(t *testing.T) {
 	withCluster(t, fsm.RoleRead, func(t *testing.T, c *testCluster) {
 		c.expect("choose 1 to 20", "GET /api/logs", "")
 		c.expect("invalid tail", "GET /api/logs?service=web&tail=0", "")
-		c.setFaults("old")
-		c.openLog("service=web")("unsupported", "line 1")
 		c.setFaults("below level")
 		expect := c.openLog("service=web")
 		expect("unsupported", "line 1")

@@ -50,9 +50,6 @@ type nextCheckpoint struct {
 // readNextCheckpoint returns nil for a project that gets no checkpoints, such as a preview.
 func readNextCheckpoint(ctx context.Context, s state, r *http.Request) (*nextCheckpoint, error) {
 	list, err := s.node.client.NextCheckpoints(ctx)
-	if errors.Is(err, api.ErrNoRoute) {
-		return nil, errorf("unsupported", "Only newer nodes say if a migration is protected: see 'orchctl upgrade'.")
-	}
 	for _, c := range list {
 		if c.Project == r.PathValue("name") {
 			return &nextCheckpoint{c, backup.CheckpointGaps(c), backup.CheckpointLimits}, nil

@@ -23,7 +23,7 @@ type startedRollback struct {
 	Gaps       string `json:"gaps,omitempty"`    // what it does not bring back
 }
 
-// readWayBack returns the way back to the requested deployment. It is empty if the node does not send one.
+// readWayBack returns the way back to the requested deployment. It is empty if there is no such deployment.
 func (p *preview) readWayBack(ctx context.Context, s state) (api.WayBackInfo, error) {
 	if p.request.Project == "" || p.request.Deployment == 0 {
 		return api.WayBackInfo{}, errorf("bad_request", "expected a project, and the number of one of its deployments")

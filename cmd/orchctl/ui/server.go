@@ -30,7 +30,7 @@ type Config struct {
 	Connect func(addr string) (*api.Client, error)
 	// Remote is set if Connect can also reach the API addresses that the cluster reports.
 	Remote bool
-	// User and Role are shown if the node is too old to report them.
+	// User and Role are those of the user's certificate, for the advice when it has expired.
 	User string
 	Role fsm.Role
 	// Expires is when the user's certificate does; zero with a socket.

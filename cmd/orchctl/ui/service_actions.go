@@ -2,7 +2,6 @@ package ui
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -11,7 +10,7 @@ import (
 	"orch/cmd/orchctl/cli"
 )
 
-// service is a service in the overview. Its settings are zero if the node is too old to send them.
+// service is a service in the overview.
 type service struct {
 	api.ServiceStatus
 	api.ServiceSettings `json:"-"` // repeats keys of the status
@@ -109,10 +108,7 @@ func (p *preview) planRollback(ctx context.Context, s state) error {
 	}
 
 	plan, err := s.node.client.PlanRollback(ctx, sv.Name, p.request.Revision)
-	if errors.Is(err, api.ErrNoRoute) {
-		plan.To = p.request.Revision
-		p.warn("Node %s is too old to show the differences.", s.overview.Node)
-	} else if err != nil {
+	if err != nil {
 		return err
 	}
 

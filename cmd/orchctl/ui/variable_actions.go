@@ -82,7 +82,7 @@ func (p *preview) chooseServices(s state, variables []api.EnvVariable) (api.EnvR
 	for _, name := range request.Services {
 		isAbsent := func(v api.EnvVariable) bool { return v.Absent && v.Project == project && v.Service == name }
 		if slices.ContainsFunc(variables, isAbsent) {
-			request.Project = project // only now, because older nodes lack that route
+			request.Project = project // only now, because that route needs a higher level
 		} else if s.overview.Services[name].Project != project {
 			return request, errorf("no_such_service", "no such service in project %.80q: %.80q", project, name)
 		}
@@ -93,7 +93,7 @@ func (p *preview) chooseServices(s state, variables []api.EnvVariable) (api.EnvR
 func (p *preview) warnOfPresentValues(variables []api.EnvVariable) {
 	var services []string
 	for _, v := range variables {
-		isOfOtherProject := v.Project != "" && v.Project != p.request.Project // an older node names none
+		isOfOtherProject := v.Project != p.request.Project
 		if isOfOtherProject || v.Name != p.request.Variable || !slices.Contains(p.request.Services, v.Service) {
 			continue
 		}

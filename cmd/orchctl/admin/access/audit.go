@@ -36,9 +36,7 @@ code is 1 if the entries of a node are missing.`,
 
 			return a.WithClient(cmd, func(_ context.Context, c *api.Client) (err error) {
 				p := auditPrinter{Session: a.Session, table: tabwriter.NewWriter(a.Stdout, 0, 0, 3, ' ', 0)}
-				if err = c.Audit(cmd.Context(), q, p.print); errors.Is(err, api.ErrNoRoute) {
-					return fmt.Errorf("the orchd at %s is too old to keep an audit log: upgrade it, or choose another node with --addr", c.Addr())
-				}
+				err = c.Audit(cmd.Context(), q, p.print)
 				return errors.Join(err, p.finish(err == nil))
 			})
 		},

@@ -6,7 +6,6 @@ import (
 	"crypto/ecdsa"
 	"encoding/base64"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -96,12 +95,6 @@ func (a Commands) grant(cmd *cobra.Command, name string, o grantOptions) error {
 	}
 
 	return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-		if scope != "" {
-			if _, err := c.Projects(ctx); errors.Is(err, api.ErrNoRoute) {
-				return fmt.Errorf("this release of orchd cannot limit a user to %s: upgrade all nodes first", scope)
-			}
-		}
-
 		g, err := c.Grant(ctx, api.GrantRequest{Name: name, Role: fsm.Role(o.role), Request: request, TTLMS: o.ttl.Milliseconds(), Projects: scope})
 		if err != nil {
 			return err

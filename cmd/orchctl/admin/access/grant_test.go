@@ -1,7 +1,6 @@
 package access_test
 
 import (
-	"net/http"
 	"strings"
 	"testing"
 
@@ -12,17 +11,6 @@ func TestGrantRefusesAScopeThatItWouldIgnore(t *testing.T) {
 	clitest.ServeShop(t)
 	clitest.WantRejected(t, "grant ci --role deploy --project=", "project")
 	clitest.WantRejected(t, "grant ci --role deploy --project-name staging", "--project staging")
-}
-
-func TestScopedGrantExplainsAnOlderNode(t *testing.T) {
-	clitest.ServeShop(t)
-	clitest.InterceptRequests(t, func(_ http.ResponseWriter, r *http.Request) bool {
-		if r.URL.Path == "/v1/projects" {
-			r.URL.Path = "/v1/none"
-		}
-		return false
-	})
-	clitest.WantRejected(t, "grant ci --role deploy --project staging", "upgrade all nodes")
 }
 
 func TestUnlistedHostsAreReportedBeforeAScopedUserIsRefused(t *testing.T) {

@@ -38,8 +38,6 @@ Bundles that are granted afterwards have the nodes' public addresses, or those o
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				s, err := c.PublicAPI(ctx)
 				switch {
-				case errors.Is(err, api.ErrNoRoute):
-					return errors.New("this release of orchd cannot serve the API on the HTTPS port: upgrade all nodes first")
 				case err != nil:
 					return err
 				case len(args) == 0:

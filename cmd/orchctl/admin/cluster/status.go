@@ -203,7 +203,7 @@ func healthSentence(s api.Status) string {
 			problem = strings.Replace(fmt.Sprintf("%s is %s", v.Name, v.State), " is failed", " has failed", 1)
 		case v.Cause != "" && isImpaired("dependency", v.Name):
 			problem = v.Name + " is blocked by a dependency"
-		case isImpaired(api.ServiceDownImpairment, v.Name): // an older node gives no cause
+		case isImpaired(api.ServiceDownImpairment, v.Name): // as during an update
 			problem = v.Name + " is down"
 		case v.Failing != nil || v.Slow != nil:
 			problem = v.Name + " is " + cli.ServiceState(v, " and ")

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 
@@ -30,8 +29,6 @@ After that, nodes with the previous release can no longer take part.`,
 				return err
 			case s.ClusterID == "":
 				return api.ErrNotMember
-			case s.Upgrade.Level == 0:
-				return errors.New("this node runs an older release without upgrade support: install the new release on it, or connect to an upgraded node with --addr")
 			}
 
 			if finish {

@@ -122,7 +122,7 @@ func (a invocation) showLogs(cmd *cobra.Command, c *api.Client, search api.LogSe
 		if errors.Is(err, fsm.ErrNoSuchService) {
 			return cmp.Or(a.AbsentService, err)
 		}
-		if isUpgrading := errors.Is(err, api.ErrNoRoute) || errors.Is(err, fsm.ErrLevel); !isUpgrading {
+		if !errors.Is(err, fsm.ErrLevel) {
 			return err
 		} else if needsSearch {
 			return fmt.Errorf("--grep and --until need an upgraded cluster: %w", err)

@@ -73,7 +73,7 @@ func TestLogsDuringAnUpgrade(t *testing.T) {
 	clitest.ServeShop(t)
 	clitest.InterceptRequests(t, func(w http.ResponseWriter, r *http.Request) bool {
 		if r.URL.Path == "/v1/logs/search" {
-			http.NotFound(w, r)
+			http.Error(w, `{"error":{"code":"level","message":"the upgrade is not finished"}}`, http.StatusConflict)
 		}
 		return r.URL.Path == "/v1/logs/search"
 	})

@@ -54,7 +54,7 @@ func (a Commands) PS() *cobra.Command {
 			}
 
 			rows = slices.DeleteFunc(rows, func(r api.Row) bool { return a.Project.HidesService(r.Service) })
-			images, _ := c.Images(ctx, cli.WithoutSizes) // older nodes do not have this route
+			images, _ := c.Images(ctx, cli.WithoutSizes) // they only add a remark
 			if a.Project.Strict {
 				images = slices.DeleteFunc(images, func(i api.ImageInfo) bool {
 					return !slices.ContainsFunc(i.Services, func(revision string) bool {

@@ -52,7 +52,7 @@ func deploymentDetails(d api.DeploymentInfo) []string {
 
 func wayBackCell(d api.DeploymentInfo) string {
 	if d.WayBack == nil {
-		return "unknown" // the node is too old to say
+		return "unknown"
 	}
 	brief, _, _ := strings.Cut(d.WayBack.Summary, ": ")
 	return brief

@@ -10,7 +10,7 @@ import (
 )
 
 // WarnOfLostWayBack names each project that has a way back, and is about to lose one of the services. It ignores
-// errors, because a cluster of an earlier release has no deployments, and must still be able to remove a service.
+// errors, because a cluster below fsm.DeploymentLevel has no deployments, and must still remove a service.
 func WarnOfLostWayBack(ctx context.Context, stderr io.Writer, c *api.Client, services []string) {
 	owners, _ := c.Owners(ctx)
 	var projects []string

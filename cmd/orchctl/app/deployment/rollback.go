@@ -96,7 +96,7 @@ func explainRollbackTarget(cmd *cobra.Command, err error) error {
 }
 
 // confirmRollbacks shows the plans, and in a terminal asks if volumes or secrets change. The plans go to
-// stderr, because scripts read the result from stdout. A node that is too old makes none.
+// stderr, because scripts read the result from stdout.
 func (a invocation) confirmRollbacks(cmd *cobra.Command, services []string, to uint64,
 	yes bool) (map[string]api.RollbackPlan, error) {
 	plans := map[string]api.RollbackPlan{}
@@ -104,9 +104,7 @@ func (a invocation) confirmRollbacks(cmd *cobra.Command, services []string, to u
 	screen := cli.Session{Stdout: a.Stderr}
 	err := a.ForEachService(cmd, services, func(ctx context.Context, c *api.Client, name string) error {
 		p, err := c.PlanRollback(ctx, name, to)
-		if errors.Is(err, api.ErrNoRoute) {
-			return nil
-		} else if err != nil {
+		if err != nil {
 			return err
 		}
 
@@ -162,7 +160,7 @@ func (a invocation) rollBack(cmd *cobra.Command, services []string, to uint64, w
 		case len(others) > 0:
 			fmt.Fprintf(a.Stderr, "note: %s leaves the image %s, which its project still runs in %s; to roll that back too, run 'orchctl rollback %s'\n",
 				r.Service, image, strings.Join(others, ", "), strings.Join(others, " "))
-		case lookupErr != nil && !errors.Is(lookupErr, api.ErrNoRoute):
+		case lookupErr != nil:
 			fmt.Fprintf(a.Stderr, "warning: could not check which other services run the image of %s: %v\n", r.Service, lookupErr)
 		}
 

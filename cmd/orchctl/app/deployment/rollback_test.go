@@ -106,16 +106,6 @@ func TestRollbackDoesOnlyWhatWasConfirmed(t *testing.T) {
 	}
 }
 
-func TestRollbackThroughAnOlderNodeAsksToo(t *testing.T) {
-	clitest.NewVolumeCluster(t)
-	clitest.InterceptRequests(t, clitest.RespondAt("/v1/services/db/rollback",
-		`{"service":"db","left":2,"to":1,"changes":[{"key":"secret_env.KEY","from":"(old value)","to":"(new value)"}]}`))
-	clitest.OpenPseudoTerminal(t).WriteString("n\n")
-	_, shown, err := clitest.RunWithStreams(t, "rollback db")
-	clitest.WantText(t, shown, "secret_env.KEY:", "[y/N]")
-	clitest.WantError(t, err, "nothing was done")
-}
-
 func TestRollbackOfARollbackWarnsOfTheImage(t *testing.T) {
 	s := clitest.ServeBuiltShop(t, "app")
 	clitest.MustRun(t, "rollback", "web")

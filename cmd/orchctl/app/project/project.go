@@ -92,9 +92,6 @@ func projectsTable(w io.Writer, list []api.ProjectInfo, wide bool) {
 
 // usageCells shows what a project uses of its share.
 func usageCells(used, share fsm.Usage) string {
-	if share == (fsm.Usage{}) { // an older node
-		return "\t-\t-\t-\t-"
-	}
 	size := func(bytes int) string { return units.BytesSize(float64(bytes)) }
 	return fmt.Sprintf("\t%d/%d\t%d/%d\t%s/%s\t%s/%s", used.Addresses, share.Addresses, used.Ports, share.Ports,
 		size(used.SpecBytes), size(share.SpecBytes), size(used.StateBytes), size(share.StateBytes))

@@ -94,10 +94,10 @@ func (a invocation) readDescription(ctx context.Context, c *api.Client, user *co
 	return d, nil
 }
 
-// envSetNames returns the variables that 'env set' has given a service, without values. An older node has none.
+// envSetNames returns the variables that 'env set' has given a service, without values.
 func envSetNames(ctx context.Context, c *api.Client, service string) (map[string]fsm.SetVariable, error) {
 	list, err := c.Env(ctx)
-	if err != nil && !errors.Is(err, api.ErrNoRoute) {
+	if err != nil {
 		return nil, err
 	}
 	names := map[string]fsm.SetVariable{}

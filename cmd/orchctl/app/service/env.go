@@ -171,7 +171,7 @@ func (e *envChange) chooseServices(a invocation, rule selection.AbsentRule) (err
 	return cmp.Or(err, e.chooseProject(a, e.request.Services))
 }
 
-// chooseProject names the project in the request only for absent services, because older nodes lack that route.
+// chooseProject names the project in the request only for absent services, because that route needs a higher level.
 func (e *envChange) chooseProject(a invocation, services []string) error {
 	e.Session = a.Session
 	if len(a.AbsentNames) == 0 {

@@ -2,7 +2,6 @@ package service_test
 
 import (
 	"encoding/json"
-	"net/http"
 	"os"
 	"strings"
 	"testing"
@@ -175,15 +174,4 @@ func TestDescribeShowsNoOverriddenValue(t *testing.T) {
 	}
 	clitest.WantOutput(t, "env unset MODE --service api --wait 0", "the file still sets MODE")
 	clitest.WantOutput(t, "describe api", "MODE=slow")
-}
-
-func TestEnvWithAnOlderNode(t *testing.T) {
-	serveEnvShop(t)
-	clitest.InterceptRequests(t, func(_ http.ResponseWriter, r *http.Request) bool {
-		r.URL.Path = strings.Replace(r.URL.Path, "/v1/env", "/v1/unknown", 1)
-		return false
-	})
-	clitest.WantRejected(t, "env set A=1 --service web", "this version of orchd")
-	clitest.WantRejected(t, "env ls", "this version of orchd")
-	clitest.WantOutput(t, "describe web", "app:1")
 }

@@ -27,11 +27,3 @@ func TestListShowsServices(t *testing.T) {
 	clitest.ServeFakeLeader(t).Store = fsm.NewStore() // a node without a cluster
 	clitest.WantRejected(t, "ls", "orchctl init")
 }
-
-func TestJSONOfAnOlderNodeHasAState(t *testing.T) {
-	clitest.ServeShop(t)
-	clitest.InterceptRequests(t, clitest.RespondAt("/v1/status", `{"cluster_id": "c1", "services": [{"name": "web", "desired": 1, "healthy": 1}]}`))
-	for _, command := range []string{"ls", "status"} {
-		clitest.WantOutput(t, command+" -o json", `"state": "healthy"`, `"ready": 1`)
-	}
-}

@@ -54,7 +54,7 @@ func (a invocation) showClients(ctx context.Context, c *api.Client, q api.Client
 
 	report, err := c.Clients(ctx, q)
 	if err != nil {
-		return explainOlderNode("'orchctl clients'", err)
+		return explainLevel("'orchctl clients'", err)
 	}
 
 	return a.Print(report, func(w io.Writer) { writeClients(w, report, q) })

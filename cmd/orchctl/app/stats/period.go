@@ -33,7 +33,7 @@ func (a invocation) showPeriod(cmd *cobra.Command, service string, period cli.Ti
 	return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 		p, err := c.StatsPeriod(ctx, q)
 		if err != nil {
-			return explainOlderNode("--since", err)
+			return explainLevel("--since", err)
 		}
 
 		if now.Sub(q.Since) > stats.Retention {
@@ -61,8 +61,8 @@ func (a invocation) showPeriod(cmd *cobra.Command, service string, period cli.Ti
 	})
 }
 
-func explainOlderNode(feature string, err error) error {
-	if errors.Is(err, api.ErrNoRoute) || errors.Is(err, fsm.ErrLevel) {
+func explainLevel(feature string, err error) error {
+	if errors.Is(err, fsm.ErrLevel) {
 		return fmt.Errorf("%s needs an upgraded cluster (see 'orchctl upgrade'): %w", feature, err)
 	}
 	return err

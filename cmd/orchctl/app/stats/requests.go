@@ -111,7 +111,7 @@ func (a invocation) showRequests(ctx context.Context, c *api.Client, q api.Reque
 		return a.AbsentService // until its upgrade is finished, the cluster cannot look for a removed service
 	}
 	if err != nil {
-		return explainOlderNode("'orchctl requests'", err)
+		return explainLevel("'orchctl requests'", err)
 	}
 
 	err = a.Print(r, func(w io.Writer) {

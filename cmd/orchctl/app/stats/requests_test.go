@@ -91,18 +91,6 @@ func TestRequestsSelection(t *testing.T) {
 	clitest.WantRejected(t, "requests --since 1h --until 2h", "is not before")
 }
 
-func TestPeriodsAndRequestsNeedANewerNode(t *testing.T) {
-	clitest.ServeShop(t)
-	clitest.InterceptRequests(t, func(_ http.ResponseWriter, r *http.Request) bool {
-		if r.URL.Path == "/v1/requests" || r.URL.Path == "/v1/stats/period" {
-			r.URL.Path = "/v1/none"
-		}
-		return false
-	})
-	clitest.WantRejected(t, "requests web", "needs an upgraded cluster")
-	clitest.WantRejected(t, "stats --since 1h", "needs an upgraded cluster")
-}
-
 func TestRequestsShowTheirReason(t *testing.T) {
 	clitest.ServeShop(t)
 	const reason = "the request body is too large (max_body)"

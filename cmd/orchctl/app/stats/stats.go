@@ -198,7 +198,7 @@ func trafficCells(t *api.Traffic) cli.Cells {
 }
 
 func formatPercentile(ms float64) string {
-	isOlderBound := math.Abs(ms-stats.MaxLatency.Seconds()*1000) < 0.001 // where an older node's histogram ends
+	isOlderBound := math.Abs(ms-stats.MaxLatency.Seconds()*1000) < 0.001 // where the samples of earlier releases end
 	switch {
 	case ms == 0:
 		return "-"

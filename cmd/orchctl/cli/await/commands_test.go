@@ -88,17 +88,6 @@ func TestApplyWaitsForAServiceWhoseRemovalEndsAfterThePlan(t *testing.T) {
 	}
 }
 
-func TestWaitWorksWithoutTheOverviewRoute(t *testing.T) {
-	clitest.ServeShop(t)
-	clitest.InterceptRequests(t, func(w http.ResponseWriter, r *http.Request) bool {
-		if r.URL.Path == "/v1/overview" {
-			http.NotFound(w, r)
-		}
-		return r.URL.Path == "/v1/overview"
-	})
-	clitest.WantOutput(t, "stop web", "service web is stopped")
-}
-
 func TestApplyWaitKeepsServiceThatWasBeingDeleted(t *testing.T) {
 	c := clitest.ServeShop(t)
 	c.Start("web", 1, "n1")

@@ -2,7 +2,6 @@ package await
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -21,11 +20,7 @@ func WithDataAdvice(ctx context.Context, session *cli.Session, c *api.Client, er
 
 		_ = Poll(ctx, session, c, session.Timeout,
 			func(c *api.Client, ctx context.Context) ([]api.DeploymentInfo, error) {
-				list, err := c.Deployments(ctx, project)
-				if errors.Is(err, api.ErrNoRoute) { // Poll would take an older node for a dead one
-					return nil, nil
-				}
-				return list, err
+				return c.Deployments(ctx, project)
 			},
 			func(list []api.DeploymentInfo) (string, error) {
 				if len(list) > 0 && list[0].DataAdvice != "" {

@@ -38,8 +38,6 @@ func (w *drainWatch) check(o api.Overview) (pending string, err error) {
 	switch {
 	case o.Status.Leader == "": // this view may be old
 		return "the cluster has no leader", nil
-	case !reported && n.Status == fsm.NodeDraining:
-		return "", fmt.Errorf("node %s is draining, but this release of orchd does not report the end of a drain: watch it with 'orchctl status'", n.ID)
 	case !reported && w.seen:
 		return "", fmt.Errorf("node %s is not draining any more; 'orchctl events' shows who ended the drain", n.ID)
 	case !reported:

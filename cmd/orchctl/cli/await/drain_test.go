@@ -34,8 +34,8 @@ func TestDrainWatch(t *testing.T) {
 		"two nodes":          {node: drained, votes: api.Votes{All: 2, Able: 2}, want: "error: node n2 is drained, but"},
 		"lagging follower":   {node: api.NodeInfo{Status: fsm.NodeAlive}, want: "pending: node n1 has not reported"},
 		"undrained":          {node: api.NodeInfo{Status: fsm.NodeAlive}, seen: true, want: "error: node n2 is not draining"},
-		"older orchd":        {node: api.NodeInfo{Status: fsm.NodeDraining}, want: "error: node n2 is draining, but"},
-		"removed":            {node: api.NodeInfo{ID: "n1"}, want: "error: node n2 is no longer"},
+
+		"removed": {node: api.NodeInfo{ID: "n1"}, want: "error: node n2 is no longer"},
 	} {
 		tt.node.ID = cmp.Or(tt.node.ID, "n2")
 		status := api.Status{Leader: "n1", Nodes: []api.NodeInfo{tt.node}, Votes: cmp.Or(tt.votes, api.Votes{All: 3, Able: 3, MayLose: 1})}

@@ -106,7 +106,7 @@ func (w *startWatch) check(s watchedService) (pending string, err error) {
 
 	failed := slices.IndexFunc(s.rows, func(row api.Row) bool { return row.Phase == api.PhaseFailed })
 	impaired := s.cluster.Status.Impaired
-	if s.status.Blocked != "" { // a preview has no impairments, and an older node has only those
+	if s.status.Blocked != "" { // a preview has no impairments
 		impaired = []api.Impairment{{What: "dependency", Subject: s.name, Reason: s.name + " is " + s.status.Blocked}}
 	}
 

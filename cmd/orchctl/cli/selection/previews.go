@@ -61,7 +61,7 @@ func PreviewParent(ctx context.Context, session *cli.Session, c *api.Client,
 	if file.Project == "" {
 		return "", errors.New("cannot tell which project the preview is of: name it with -p PROJECT")
 	}
-	all, err := c.ProjectMembers(ctx, file.Project)
+	all, err := c.Projects(ctx)
 	if err != nil {
 		return "", err
 	}

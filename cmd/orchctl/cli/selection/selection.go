@@ -4,7 +4,6 @@
 package selection
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,7 +47,7 @@ func Choose(ctx context.Context, session *cli.Session, c *api.Client) (Project, 
 
 	p := Project{Strict: given, File: compose.ReadOutline(Environment())}
 	var err error
-	p.all, err = c.ProjectMembers(ctx, cmp.Or(name, p.File.Project))
+	p.all, err = c.Projects(ctx)
 	switch {
 	case err != nil:
 		return Project{}, err
@@ -181,9 +180,6 @@ func (p Project) Stages() (stages [][]string) {
 func Explicit(ctx context.Context, session *cli.Session, c *api.Client) (string, error) {
 	if name, _ := session.ExplicitProject(); name == "" {
 		return "", nil // the node limits a scoped user
-	}
-	if _, err := c.Projects(ctx); err != nil { // an older node would ignore the project
-		return "", err
 	}
 	project, err := Choose(ctx, session, c)
 	return project.Name, err

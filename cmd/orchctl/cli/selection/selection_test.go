@@ -100,33 +100,6 @@ func TestFailedLookupOfProjectsStopsTheCommand(t *testing.T) {
 	}
 }
 
-func TestOlderNodeKnowsTheNamesOfTheFile(t *testing.T) {
-	c := clitest.ServeTwoCopies(t, false)
-	reader := make(chan struct{})
-	clitest.InterceptRequests(t, func(w http.ResponseWriter, r *http.Request) bool {
-		select {
-		case <-reader:
-			if r.URL.Path == "/v1/owners" {
-				http.Error(w, `{"error":{"code":"forbidden","message":"permission denied"}}`, http.StatusForbidden)
-				return true
-			}
-		default:
-		}
-		if r.URL.Path == "/v1/projects" {
-			r.URL.Path = "/v1/none"
-		}
-		return false
-	})
-	wantExecIn(t, "pg", "staging-db", "project staging .*")
-	wantExecIn(t, "cache", "cache", "warning: .*of project live.*")
-	clitest.MustRun(t, "stop", "-p", "staging")
-	if got := clitest.EventOrder(c, "service-stopped"); got != "staging-web staging-db" {
-		t.Errorf("stopped %s, want web before db", got)
-	}
-	close(reader)
-	clitest.WantOutput(t, "logs db", "staging-db/1")
-}
-
 func TestListsAreFilteredByAnExplicitProject(t *testing.T) {
 	clitest.ServeTwoCopies(t, false)
 	ofLive := regexp.MustCompile(`(^|[^-\w])(cache|db-data)`)

@@ -2,7 +2,6 @@ package selection
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -30,7 +29,7 @@ func (v ServiceVariables) String() string {
 
 // LossWarning says why variables that are not Kept are deleted with their service.
 func (v ServiceVariables) LossWarning() string {
-	if v.Project == "" { // or the node is too old to say
+	if v.Project == "" {
 		return fmt.Sprintf("%s will be lost, because no project keeps the variables of that service", v)
 	}
 	return fmt.Sprintf("%s will be lost: projects keep variables only after 'orchctl upgrade --finish'", v)
@@ -39,9 +38,6 @@ func (v ServiceVariables) LossWarning() string {
 // ReadVariables returns the variables of each service that has any, including absent ones.
 func ReadVariables(ctx context.Context, c *api.Client) (all []ServiceVariables, err error) {
 	list, err := c.AllEnv(ctx)
-	if errors.Is(err, api.ErrNoRoute) { // that release has none
-		return nil, nil
-	}
 	positions := map[[2]string]int{}
 	for _, v := range list {
 		key := [2]string{v.Project, v.Service}
@@ -59,10 +55,5 @@ func ReadVariables(ctx context.Context, c *api.Client) (all []ServiceVariables, 
 // ProjectVariables is ReadVariables for one project.
 func ProjectVariables(ctx context.Context, c *api.Client, p api.ProjectInfo) ([]ServiceVariables, error) {
 	all, err := ReadVariables(ctx, c)
-	return slices.DeleteFunc(all, func(v ServiceVariables) bool {
-		if v.Project == "" { // older nodes do not say
-			return !hasService(p, v.Service)
-		}
-		return v.Project != p.Name
-	}), err
+	return slices.DeleteFunc(all, func(v ServiceVariables) bool { return v.Project != p.Name }), err
 }

@@ -66,16 +66,12 @@ func (a Commands) backupInitCommand() *cobra.Command {
 			}
 
 			request.NoCreate = access.passwordFile != "" && !yes && cli.StdinIsTerminal(cmd)
-			var question string
-			switch err := run(); {
-			case errors.Is(err, errRepositoryMissing):
-				question = fmt.Sprintf("%s has no repository; if you expected backups there, the location is wrong. Create an empty one?", args[0])
-			case errors.Is(err, errors.ErrUnsupported):
-				question = fmt.Sprintf("This release of orchd cannot check first. If %s has no repository, create an empty one?", args[0])
-			default:
+			if err := run(); !errors.Is(err, errRepositoryMissing) {
 				return err
 			}
 
+			question := fmt.Sprintf("%s has no repository; if you expected backups there, the location is wrong. "+
+				"Create an empty one?", args[0])
 			if err := a.AskConfirmation(cmd, question); err != nil {
 				return err
 			}

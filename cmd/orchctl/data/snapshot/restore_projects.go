@@ -129,7 +129,7 @@ func (r projectRestore) restore(ctx context.Context, c *api.Client) error {
 			hosts, ports := append([]string{}, s.Hosts...), append([]int{}, s.Ports...) // null would keep the current ones
 			change := api.ProjectChange{Hosts: &hosts, Ports: &ports, CallAll: &s.CallAll,
 				Previews: selection.PreviewChange(s.Previews, func(string) bool { return true })}
-			if r.cluster.AtLevel() >= fsm.DeploymentLevel || s.MaxShare != 0 || s.LowPriority { // older nodes lack them
+			if r.cluster.AtLevel() >= fsm.DeploymentLevel || s.MaxShare != 0 || s.LowPriority {
 				change.MaxShare, change.LowPriority = &s.MaxShare, &s.LowPriority
 			}
 			err = c.SetProject(ctx, p.Name, change)

@@ -2,8 +2,6 @@ package volume_test
 
 import (
 	"encoding/json"
-	"net"
-	"net/http"
 	"os"
 	"strings"
 	"testing"
@@ -66,20 +64,6 @@ func TestVolumeCommandsExplainAnUnfinishedUpgrade(t *testing.T) {
 	clitest.ServeFakeLeader(t)
 	for _, line := range []string{"volume ls", "volume move data n1", "volume rm data --yes", "volume export data", "volume import data", "stop db", "start db"} {
 		clitest.WantRejected(t, line, "need state level 11", "orchctl upgrade --finish")
-	}
-}
-
-func TestVolumeCommandsExplainAnOlderNode(t *testing.T) {
-	t.Chdir(t.TempDir())
-	socket, err := net.Listen("unix", "old.sock")
-	if err != nil {
-		t.Fatal(err)
-	}
-	withoutRoutes := &http.Server{Handler: http.NewServeMux()}
-	go withoutRoutes.Serve(socket)
-	defer withoutRoutes.Close()
-	for _, line := range []string{"volume ls", "volume export data", "stop db"} {
-		clitest.WantRejected(t, "--addr ./old.sock "+line, "too old for volume commands")
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"reflect"
 	"sync"
 	"testing"
 	"time"
@@ -37,7 +38,7 @@ type FakeLeader struct {
 	ExecHook      func(api.ExecRequest, api.ExecStreams) int // if set, the programs of the containers
 }
 
-func (l *FakeLeader) ProposeHere(_ context.Context, c fsm.Command) (any, error) {
+func (l *FakeLeader) ProposeHere(ctx context.Context, c fsm.Command) (any, error) {
 	l.Mu.Lock()
 	defer l.Mu.Unlock()
 	if !l.IsLeader {
@@ -51,10 +52,16 @@ func (l *FakeLeader) ProposeHere(_ context.Context, c fsm.Command) (any, error) 
 	if err != nil {
 		return nil, err
 	}
+	before := l.View()
 	result := l.Apply(index, 1, data)
 	if err, refused := result.(error); refused {
 		return nil, err
 	}
+
+	after := *l.View()
+	after.Applied, after.Term = before.Applied, before.Term
+	after.Stamp = before.Stamp
+	api.RecordChange(ctx, !reflect.DeepEqual(before, &after))
 	return result, nil
 }
 
@@ -125,7 +132,7 @@ func (l *FakeLeader) Status(context.Context) api.Status {
 }
 
 func (l *FakeLeader) Report() api.Report {
-	return api.Report{Node: "n1", Version: "v9", AppliedIndex: l.View().Applied}
+	return api.Report{Node: "n1", Version: "v9", Level: fsm.NewestLevel, AppliedIndex: l.View().Applied}
 }
 func (l *FakeLeader) Ready() error { return nil }
 

@@ -77,9 +77,8 @@ function dataLabel({ code, current, partial, volumes, undo }) {
   return `${isBesideCodeButton ? 'With' : 'Roll back with'} ${data}`;
 }
 
-/** @param {WayBack} [way] */
+/** @param {WayBack} way */
 function wayBackText(way) {
-  if (!way) return prose("An older node does not show the way back: see 'orchctl upgrade'.");
   const lacksRole = way.data && mayRun('project-rollback') && !mayRun('data-rollback');
   return [
     (!way.current || way.data) && h('span.muted', {}, 'Way back: '),
@@ -92,17 +91,17 @@ function wayBackText(way) {
 /** @param {string} project @param {Deployment} d @param {Deployment[]} all newest first */
 function wayBack(project, d, all) {
   const { number: deployment, way_back: way } = d;
-  const offersCode = !way || (way.code && !way.current); // an older node says it only in the plan
+  const offersCode = way.code && !way.current;
   const isLastEnv = d === all.find(({ command }) => command === 'env');
-  const verb = way?.undo ? 'Undo the rollback' : 'Roll back';
-  const codeLabel = way?.undo ? verb : 'Roll back to this';
+  const verb = way.undo ? 'Undo the rollback' : 'Roll back';
+  const codeLabel = way.undo ? verb : 'Roll back to this';
   return [
     h('div.way-back', {}, wayBackText(way),
-      detail(way?.current && d !== all[0] && 'Its code runs now.'),
-      detail(way && isLastEnv && prose("Only 'orchctl env rollback' undoes variables."))),
+      detail(way.current && d !== all[0] && 'Its code runs now.'),
+      detail(isLastEnv && prose("Only 'orchctl env rollback' undoes variables."))),
     h('div.tools', { role: 'group', 'aria-label': `Return to deployment ${deployment}` },
       offersCode && actionButton(codeLabel, { action: 'project-rollback', project, deployment }, verb),
-      way?.data &&
+      way.data &&
         actionButton(dataLabel(way), { action: 'data-rollback', project, deployment }, `${verb} with data`)),
   ];
 }

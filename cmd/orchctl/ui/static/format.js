@@ -24,7 +24,7 @@ export function latency(ms) {
   return ms < 999.5 ? `${number(ms)} ms` : `${number(ms / 1000)} s`;
 }
 
-/** Where the latency histograms of older and of current nodes end. */
+/** Where the latency histograms end: those that earlier releases have stored, and the current ones. */
 const MAX_PERCENTILES_MS = [4294.9673, 137_438.9535];
 
 /** @param {number} [ms] */

@@ -18,7 +18,7 @@ const PLANNED_STATES = new Map([
 ]);
 /** The subject of these impairments is a service, and `serviceProblem` includes them. */
 const OF_SERVICE = ['service', 'dependency'];
-/** The states in which the nodes report a cause. The checks of counts and phases below are for older nodes. */
+/** The states in which the nodes report a cause. */
 const FAULTY_STATES = ['crashing', 'unplaced', 'unhealthy', 'failed'];
 /** Each scale-up lacks a container for a moment. Listing that as a problem at once would make the page jump. */
 const SHORTAGE_GRACE_MS = 3000;
@@ -55,7 +55,7 @@ export function serviceState(cluster, service) {
   if (service.planned && !alerts(service).failing) return [PLANNED_STATES.get(service.planned) ?? 'paused', 'info'];
   if (settings?.stopped) return ['stopped', 'idle'];
   if (service.completed) return ['completed', 'idle'];
-  if (service.state && FAULTY_STATES.includes(service.state)) return [service.state, service.healthy ? 'warn' : 'bad'];
+  if (FAULTY_STATES.includes(service.state)) return [service.state, service.healthy ? 'warn' : 'bad'];
   if (service.desired === 0 && cluster.containers.some((c) => c.service === service.name && c.phase === 'failed')) return ['failed', 'bad'];
   if (isDown(service)) return ['down', 'bad'];
   if (service.failing || service.slow) return [service.failing ? 'failing' : 'slow', 'warn'];
@@ -162,7 +162,7 @@ export function serviceProblem(cluster, service) {
 function serviceFaults(cluster, service) {
   const { name, healthy, desired, rollout, state, planned } = service;
   const { failing, slow } = alerts(service);
-  let { cause = '' } = service;
+  let { cause } = service;
   /** @type {Omit<Problem, 'title'>[]} */
   const found = cluster.status.impaired.filter((i) => concerns(i, name))
     .map(({ reason, meaning, since }) => ({ reason, cure: meaning, since, tone: healthy ? 'warn' : 'bad' }));

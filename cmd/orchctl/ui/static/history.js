@@ -64,11 +64,7 @@ export function loadHistory(subject) {
   const liveEvery = project ? 2000 : 700; // a project takes a request for each service
   const query = new URLSearchParams({ ...filter, range: `${Math.ceil(ms / 1000)}s` });
   if (until) query.set('until', new Date(until).toJSON());
-  /** @type {import('./resources.js').Resource<StatsHistory>} */
-  const history = load(`${path}?${query}`, { every: !until && ms <= LIVE_RANGE_MS ? liveEvery : every, version: 0 });
-  // An older node ignores `until`, and responds with the latest figures.
-  const isOtherPeriod = until && history.value?.points.some((p) => Date.parse(p.at) > until);
-  return isOtherPeriod ? { readAt: 0, error: "A past period needs newer nodes: see 'orchctl upgrade'." } : history;
+  return load(`${path}?${query}`, { every: !until && ms <= LIVE_RANGE_MS ? liveEvery : every, version: 0 });
 }
 
 /**
@@ -115,7 +111,7 @@ export function historySection(subject, wanted, now, markers) {
   const history = loadHistory(subject);
   const points = history.value ? chartPoints(history.value) : [];
   const { error } = period();
-  // Only the history of a service has the largest container, and not that of an older node.
+  // Only the history of a service has the largest container.
   const hasPeak = Boolean(subject.service) && points.some((p) => p.usage?.peak_memory_bytes);
   const byName = (/** @type {string} */ name) => CHARTS[name === 'memory' && hasPeak ? 'peakMemory' : name];
   const charts = wanted.map((chart) => (typeof chart === 'string' ? byName(chart) : chart));

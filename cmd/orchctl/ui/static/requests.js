@@ -37,7 +37,7 @@ export function requestTable({ count, groups, notices }) {
 /** @param {Cluster} cluster @param {string} service */
 function loadRequests(cluster, service) {
   const chosen = period();
-  // Requests are recorded from the same state level as deployments, which no older node can be at.
+  // Requests are recorded from the same state level as deployments.
   if (chosen.error !== undefined || !recordsDeployments(cluster)) return null;
 
   const { ms, until, every } = chosen;

@@ -27,8 +27,7 @@ interface Service {
   requests_in_window: number; scale_reason: string; completed?: boolean;
   rollout?: { revision: number; outcome: string; reason: string; runs: number };
   ports?: { public: number; container: number }[];
-  /** An older node sends neither. */
-  state?: string; cause?: string;
+  state: string; cause: string;
   failing?: RequestAlert; slow?: RequestAlert; planned?: string;
   /** The autoscaler's decision in a sentence. It is absent for a fixed count. */
   scaling?: string;
@@ -90,7 +89,7 @@ interface Deployment {
   revisions: Record<string, number>; dropped?: string[]; outcome: string; reason?: string; migrated: boolean;
   checkpoint?: { name: string; status: string }; no_checkpoint?: boolean; progress?: string; data_advice?: string;
   subject?: string; checkpoint_lacks?: string; volumes?: string[]; undo?: string; open?: string;
-  way_back?: WayBack; rolled_back_by?: number; changes?: string[];
+  way_back: WayBack; rolled_back_by?: number; changes?: string[];
 }
 interface WayBack {
   summary: string; code: boolean; current?: boolean; data: boolean; partial?: boolean; volumes?: string[];
