@@ -11,7 +11,8 @@ import (
 )
 
 func TestAuditLogHasRefusedJoinsAndSurvivesARestart(t *testing.T) {
-	n1 := startNode(t, "n1", nextLoopback(), func(c *Config) { c.AuditKeep, c.AuditMaxSize = 0, "" }) // as a program of an earlier release
+	// The zero values mean the defaults.
+	n1 := startNode(t, "n1", nextLoopback(), func(c *Config) { c.AuditKeep, c.AuditMaxSize = 0, "" })
 	n2 := startNode(t, "n2", nextLoopback())
 	first, err := n1.Init(t.Context())
 	if err != nil {

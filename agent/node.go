@@ -225,7 +225,7 @@ func (n *Node) wireRequests(eng containerEngine) {
 	proxyConfig.Logger = n.log
 	proxyConfig.ClusterTime = func() time.Time { return time.UnixMilli(m.Clock.Now()) }
 	proxyConfig.Registry = cfg.Registry
-	proxyConfig.Nodes = &routing.ContainerDialer{Peers: m.Peers, Logger: n.log}
+	proxyConfig.Nodes = &routing.ContainerDialer{Peers: m.Peers}
 	n.publicAPI = m.Auth.PublicAPI()
 
 	n.requestLog = logs.NewRequestLog(logs.RequestConfig{

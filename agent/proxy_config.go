@@ -148,7 +148,7 @@ func (c *ProxyConfig) validate(report func(flag, value, want string)) {
 	}
 	checkDuration("hold", c.Hold, time.Millisecond, time.Minute)
 
-	if c.PlannedHold != 0 { // a Config from before this field gets the default
+	if c.PlannedHold != 0 { // 0 means the default
 		checkDuration("planned-hold", c.PlannedHold, time.Millisecond, 10*time.Minute)
 	}
 

@@ -25,7 +25,6 @@ const (
 	CauseSlowStart   CauseCode = "slow-start"  // the first health check has yet to pass
 	CauseClosedPort  CauseCode = "closed-port" // the container fails a health check that was guessed
 	CauseDependency  CauseCode = "dependency"  // the container waits for depends_on
-	CauseBackOff     CauseCode = "back-off"    // only from TextOfState; a row has RetryAt
 	CauseFallback    CauseCode = "fallback"    // the check that failed is health.fallback
 	// CauseHostRejected marks a health check that gets what applications respond to an unknown Host.
 	CauseHostRejected  CauseCode = "host-rejected"
@@ -114,24 +113,17 @@ func CauseCodeOf(err error) CauseCode {
 // The sources of a text for ParseCause, besides the kinds of events.
 const (
 	TextOfRow      = "row"
-	TextOfAPIRow   = "api-row" // reworded for display
-	TextOfState    = "state"   // the reason of a row or a scaling decision, from a node that reports no state
-	TextOfProbe    = "probe"
 	TextOfRevision = "revision"
-	TextOfCopy     = "copy"    // why a standby copy failed
-	TextOfPending  = "pending" // what a pending action does
-	TextOfPlanNote = "plan"
+	TextOfCopy     = "copy" // why a standby copy failed
 )
 
 var (
 	nodeFaultRE = regexp.MustCompile(`^(port \d+ generation \d+: )?` +
 		`(node \S+ (is down|has not started)|on \S+ the container engine)`)
-	dependencyRE = regexp.MustCompile(`^waiting for \S+ to (start|be healthy|complete)`)
-	pendingRE    = regexp.MustCompile(`^(?:start ([^ /]+)$|roll out (\S+) revision |roll (\S+) back )`)
 )
 
-// ParseCause returns the cause of a text that has no code, because it was stored below DeploymentLevel
-// or sent by an older node. Nothing else may decide by a text. A new cause needs no case here.
+// ParseCause returns the cause of a text that has no code, because it was stored below DeploymentLevel.
+// Nothing else may decide by a text. A new cause needs no case here.
 func ParseCause(source, text string) Cause {
 	if text == "" {
 		return Cause{}
@@ -147,11 +139,6 @@ func ParseCause(source, text string) Cause {
 	name, _, _ := strings.Cut(text, ": ")
 	interrupted := strings.HasSuffix(text, " during the copy") || strings.HasSuffix(text, " is being restored")
 	switch source {
-	case TextOfAPIRow:
-		is(CauseCannotRun, strings.HasPrefix(text, "cannot run on "))
-		is(CauseNoEngine, name == "the container engine is not responding")
-		is(CauseDependency, dependencyRE.MatchString(text))
-		fallthrough
 	case TextOfRow: // Apply decides by CauseCannotRun, so its pattern must not change
 		is(CauseCannotRun, strings.HasPrefix(text, ReasonCannotRun))
 		is(CauseNoEngine, strings.HasPrefix(text, ReasonNoEngine))
@@ -160,22 +147,10 @@ func ParseCause(source, text string) Cause {
 		is(CauseRequested, text == "stopped as requested")
 		is(CauseNodeFault, nodeFaultRE.MatchString(text))
 		is(CauseOutOfMemory, strings.HasSuffix(WithoutBackOff(text), ReasonOutOfMemory))
-	case TextOfState:
-		is(CauseBackOff, strings.Contains(text, ReasonBackOff))
-		is(CauseRequested, strings.HasPrefix(text, "stopped"))
-	case TextOfProbe:
-		is(CauseFallback, name == "health.fallback")
 	case TextOfRevision:
 		is(CauseTooFewRequests, strings.HasSuffix(text, ReasonTooFewRequests))
 	case TextOfCopy:
 		is(CauseCopyInterrupted, interrupted)
-	case TextOfPending:
-		if m := pendingRE.FindStringSubmatch(text); m != nil {
-			c.Service = m[1] + m[2] + m[3]
-			is(CauseStartService, m[1] != "")
-			is(CauseRollOut, m[2] != "")
-			is(CauseRollBack, m[3] != "")
-		}
 	case "relaunched":
 		is(CauseNodeFault, nodeFaultRE.MatchString(text))
 	case "died":
@@ -196,8 +171,6 @@ func ParseCause(source, text string) Cause {
 		if key, isVolume := strings.CutPrefix(name, "volume "); isVolume { // or else the export
 			c.Volume = key
 		}
-	case TextOfPlanNote:
-		is(CauseImageMissing, strings.HasSuffix(text, " where it was built"))
 	}
 
 	return c

@@ -17,7 +17,7 @@ func NewNotes(code CauseCode, subjects []Cause, messages ...string) (notes []Cod
 	return notes
 }
 
-// NoteMessages returns the texts of notes, which is all that earlier releases read.
+// NoteMessages returns the texts of notes.
 func NoteMessages(notes []CodedNote) (messages []string) {
 	for _, n := range notes {
 		messages = append(messages, n.Message)

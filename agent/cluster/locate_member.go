@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -80,13 +79,11 @@ func (m *Member) queryLocation(ctx context.Context, addr string, req api.LocateR
 }
 
 // locateByHandshake handles a query that failed after node id had authenticated at addr. If that is its recorded
-// address, it has not moved, and it may have a leader. A node of an earlier release never says so, and must not
-// prevent every election of a moved peer.
+// address, it has not moved, and it may have a leader.
 func (v localView) locateByHandshake(id, addr string, failure error) (api.Location, error) {
 	recorded, _ := v.recorded(id)
 	if recorded.APIAddr != addr {
 		return api.Location{}, failure
 	}
-	isEarlierRelease := errors.Is(failure, api.ErrNoRoute)
-	return api.Location{Node: recorded, Epoch: v.epoch, HasLeader: !isEarlierRelease}, nil
+	return api.Location{Node: recorded, Epoch: v.epoch, HasLeader: true}, nil
 }

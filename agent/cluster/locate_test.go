@@ -314,13 +314,12 @@ func TestBriefAbsencesDoNotGiveRecordToClone(t *testing.T) {
 func TestHandshakeAtRecordedAddressFindsNode(t *testing.T) {
 	node := nodeAtHost("n1", 1)
 	v := localView{nodes: []fsm.Node{node}}
-	for failure, hasLeader := range map[error]bool{context.DeadlineExceeded: true, api.ErrNoRoute: false} {
-		got, err := v.locateByHandshake("n1", node.APIAddr, failure)
-		if err != nil || got.Node != node || got.HasLeader != hasLeader {
-			t.Errorf("after %q: %+v, %v; want n1 with HasLeader %v", failure, got, err, hasLeader)
-		}
-		if _, err := v.locateByHandshake("n1", "10.0.0.11:7480", failure); !errors.Is(err, failure) {
-			t.Errorf("at another address: %v, want %v", err, failure)
-		}
+	failure := context.DeadlineExceeded
+	got, err := v.locateByHandshake("n1", node.APIAddr, failure)
+	if err != nil || got.Node != node || !got.HasLeader {
+		t.Errorf("after %q: %+v, %v; want n1 with HasLeader", failure, got, err)
+	}
+	if _, err := v.locateByHandshake("n1", "10.0.0.11:7480", failure); !errors.Is(err, failure) {
+		t.Errorf("at another address: %v, want %v", err, failure)
 	}
 }

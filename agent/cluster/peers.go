@@ -286,8 +286,7 @@ func (p *Peers) probe(ctx context.Context, id string, row fsm.Container, check c
 	}
 	v, err := c.Probe(ctx, api.RowRef{Service: row.Service, Number: row.Number, Generation: row.Generation, Check: string(check)})
 	if err == nil && !v.Healthy {
-		err = &probe.Unhealthy{Reason: v.Reason, Code: v.Code.OrParsed(fsm.TextOfProbe, v.Reason),
-			Silent: v.Silent, Refused: v.Refused}
+		err = &probe.Unhealthy{Reason: v.Reason, Code: v.Code, Silent: v.Silent, Refused: v.Refused}
 	}
 	return err
 }

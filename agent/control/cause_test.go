@@ -6,8 +6,8 @@ import (
 	"orch/fsm"
 )
 
-// checkCode returns an error unless a command of the leader has the code that an older node, or a cluster
-// below level 19, finds in its text.
+// checkCode returns an error unless a command of the leader has the code that a cluster below level 19
+// finds in its text.
 func checkCode(c fsm.Command) error {
 	source, code, reason := fsm.TextOfRow, fsm.CauseCode(""), ""
 	switch c := c.(type) {
@@ -26,13 +26,11 @@ func checkCode(c fsm.Command) error {
 	return nil
 }
 
-// checkPendingCodes is checkCode for pending actions, each of which also needs a subject.
+// checkPendingCodes returns an error unless each pending action has a code and a subject.
 func checkPendingCodes(list []Pending) error {
 	for _, p := range list {
-		parsed := fsm.ParseCause(fsm.TextOfPending, p.What)
-		awaited := p.Code == fsm.CauseStartService || p.Code == fsm.CauseRollOut || p.Code == fsm.CauseRollBack
-		if p.Code == "" || p.Service+p.Volume+p.Node == "" || (awaited || parsed.Code != fsm.CauseOther) && p.Cause != parsed {
-			return fmt.Errorf("pending action %q has the cause %+v, and its text says %+v", p.What, p.Cause, parsed)
+		if p.Code == "" || p.Service+p.Volume+p.Node == "" {
+			return fmt.Errorf("pending action %q has the cause %+v, want a code and a subject", p.What, p.Cause)
 		}
 	}
 	return nil

@@ -18,7 +18,7 @@ type Pending struct {
 	fsm.Cause
 }
 
-// The verb of these three is also part of the code, and older clients match What, so neither may change.
+// The verb of these three is also part of the code, so it must not change.
 
 func pendingRow(verb string, row fsm.Container, details, reason string, due int64) Pending {
 	cause := fsm.Cause{Code: fsm.CauseCode(verb + "-container"), Service: row.Service, Node: row.Node}

@@ -50,7 +50,7 @@ func mergeVisits(reports map[string]Report, service string) (seen visits) {
 	best := ""
 	for _, r := range reports {
 		origin, responded := r.Origins[service]
-		if responded || len(r.SinceSuccess[service]) > 0 { // an earlier release reports no origins
+		if responded {
 			seen.responded = true
 		}
 

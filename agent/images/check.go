@@ -2,7 +2,6 @@ package images
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -77,12 +76,9 @@ func (s *Service) RefreshImages(ctx context.Context, c api.ImageCheck) (confirme
 	return confirmed
 }
 
-// HasImage implements control.Config.HasImage. A node of an older release cannot check, so its report counts.
+// HasImage implements control.Config.HasImage.
 func (s *Service) HasImage(ctx context.Context, node, key string) (bool, error) {
 	has, err := s.checkOn(ctx, node, api.ImageCheck{Keys: []string{key}})
-	if errors.Is(err, api.ErrNoRoute) {
-		return true, nil
-	}
 	return slices.Contains(has, true), err
 }
 

@@ -54,9 +54,6 @@ func (c *failoverCluster) refreshAddrs(ctx context.Context, v *fsm.State) {
 	c.lastRefresh = time.Now()
 	for id, r := range c.peers.Reports(ctx, v) {
 		c.publicAddrs[id] = r.Public
-		if o, ok := v.Node(id); ok && len(r.Public) == 0 { // an older release, which does not report them
-			c.publicAddrs[id] = []string{o.Addr}
-		}
 	}
 }
 

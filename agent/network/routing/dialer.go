@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"sync"
 
 	"orch/agent/api"
 	"orch/agent/cluster"
@@ -15,9 +13,7 @@ import (
 
 // ContainerDialer implements proxy.Nodes over the nodes' API.
 type ContainerDialer struct {
-	Peers    *cluster.Peers
-	Logger   *slog.Logger
-	outdated sync.Map // IDs of the nodes that were logged for lacking the route
+	Peers *cluster.Peers
 }
 
 // DialContainer connects to any port of a container on another node.
@@ -27,14 +23,7 @@ func (d *ContainerDialer) DialContainer(ctx context.Context, node string, to pro
 		return nil, err
 	}
 	stream, err := client.DialContainer(ctx, api.ContainerPort(to))
-	switch {
-	case errors.Is(err, api.ErrNoRoute):
-		if _, logged := d.outdated.LoadOrStore(node, true); !logged {
-			d.Logger.Warn("containers on a node of an older release are reachable only at their declared port; upgrade that node",
-				"peer", node, "service", to.Service, "port", to.Port)
-		}
-		return nil, proxy.ErrPortClosed
-	case errors.Is(err, api.ErrPortClosed):
+	if errors.Is(err, api.ErrPortClosed) {
 		return nil, proxy.ErrPortClosed
 	}
 	return stream, err

@@ -100,8 +100,6 @@ func (l *Log) searchPeer(ctx context.Context, node fsm.Node, q api.AuditQuery, e
 
 	timedOut := err != nil && request.Err() != nil
 	switch {
-	case errors.Is(err, api.ErrNoRoute):
-		send(notice(node.ID, api.LogIncomplete, "its orchd is too old to keep an audit log: upgrade it"))
 	case errors.Is(err, api.ErrUnreachable) || timedOut:
 		send(notice(node.ID, api.LogIncomplete, "it did not respond: see 'orchctl node ls'"))
 	case err != nil:

@@ -41,7 +41,7 @@ type emptyState struct{ *fsm.Store }
 
 func (s emptyState) LeaderView(context.Context) (*fsm.State, error) { return s.View(), nil }
 
-// serveNode serves a node's API. Without a log, it is that of an older release; frozen, it never reads a request.
+// serveNode serves a node's API. Without a log, it refuses the request; frozen, it never reads a request.
 func serveNode(t *testing.T, log api.Auditor, frozen bool) *api.Client {
 	p := pipeListener{conns: make(chan net.Conn, 100)}
 	p.closed, p.close = context.WithCancel(t.Context())
@@ -55,7 +55,8 @@ func serveNode(t *testing.T, log api.Auditor, frozen bool) *api.Client {
 func TestSearchMergesNodesAndNamesTheMissing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		other := openLog(t, "n2")
-		clients := map[string]*api.Client{"n2": serveNode(t, other, false), "old": serveNode(t, nil, false), "frozen": serveNode(t, nil, true)}
+		clients := map[string]*api.Client{"n2": serveNode(t, other, false), "refusing": serveNode(t, nil, false),
+			"frozen": serveNode(t, nil, true)}
 		v := &fsm.State{Nodes: []fsm.Node{{ID: "n1"}, {ID: "n2"}, {ID: "left", Status: fsm.NodeLeft}}}
 		l := openLog(t, "n1", func(c *Config) {
 			c.View, c.Client = func() *fsm.State { return v }, func(id string) (*api.Client, error) { return clients[id], nil }
@@ -69,7 +70,7 @@ func TestSearchMergesNodesAndNamesTheMissing(t *testing.T) {
 		wantFound(t, l, api.AuditQuery{}, "a:ok b:ok c:ok d:ok")
 		wantFound(t, l, api.AuditQuery{Scope: map[string]uint64{"shop": 2}}, "c:ok d:ok")
 		wantFound(t, l, api.AuditQuery{Scope: map[string]uint64{}}, "")
-		for _, missing := range []string{"old", "frozen"} {
+		for _, missing := range []string{"refusing", "frozen"} {
 			v.Nodes[2] = fsm.Node{ID: missing}
 			wantFound(t, l, api.AuditQuery{Tail: 3}, missing+":incomplete b:ok c:ok d:ok")
 		}

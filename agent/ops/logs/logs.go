@@ -125,7 +125,6 @@ func (s *logStreams) startTask(ctx context.Context, v *fsm.State, first bool) {
 	g := logSource{0, sv.Task.Build, uint64(sv.Task.Attempt)}
 	isUp := node.ID != "" && node.Status != fsm.NodeDead && node.Status != fsm.NodeLeft
 
-	// A node of an older release would respond with the output of its other containers.
 	mayForward := !q.Local && isUp && v.AtLevel() >= fsm.TaskLevel
 	reachable := sv.Task.Node == s.service.Self || mayForward
 	if s.seen[g] || !reachable {

@@ -29,9 +29,6 @@ func requestAlerts(
 	}
 
 	stillFailing, stillSlow := judgeRequests(v, sv, nodes, now, func(m api.Measurements) nodeRequests {
-		if _, reported := m.SinceRollout[sv.Name]; !reported { // an older node cannot tell
-			return requestsOfWindow(m, sv.Name)
-		}
 		return requestsSinceRollout(m, sv.Name)
 	})
 	if failing != nil && stillFailing == nil && wasReplacedAfter(sv, failing.Since, now) {
@@ -157,7 +154,7 @@ func judgeRequests(
 		if unserved.mostlyWaited && container == "" { // an overload does not single out a container
 			explainWaiting(v, sv, impairedNode(v, nodes, now), failing)
 		}
-	case sum.Abandoned.Count >= minFailures && !anySucceeded(sv.Name, nodes): // older nodes report no outcomes
+	case sum.Abandoned.Count >= minFailures && !anySucceeded(sv.Name, nodes):
 		reason := fmt.Sprintf("no request succeeded in the last 2 minutes, and clients gave up %d after 10s or more",
 			sum.Abandoned.Count)
 		failing = alert(sum.Abandoned, reason, "--slow")
@@ -171,7 +168,7 @@ func judgeRequests(
 	return failing, slow
 }
 
-// anySucceeded is also true if an older node had requests, because that cannot tell.
+// anySucceeded reports whether a request of the service has succeeded on any node.
 func anySucceeded(service string, nodes map[string]api.Measurements) bool {
 	for _, node := range nodes {
 		_, hadRequests := node.Requests[service]

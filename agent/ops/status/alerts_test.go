@@ -228,7 +228,6 @@ func TestRequestsOfReplacedContainersRaiseNoAlert(t *testing.T) {
 		"still rolling":      {revisions{revision(2, time.Minute, fsm.Rolling)}, time.Hour, since(0, 0), true},
 		"same containers":    {revisions{revision(1, time.Minute, fsm.Good)}, time.Hour, since(0, 0), true},
 		"replaced long ago":  {revisions{revision(2, 10*time.Minute, fsm.Good), scaling}, time.Hour, since(0, 0), true},
-		"an older node":      {revisions{fix}, time.Hour, nil, true},
 	} {
 		web := fsm.Service{Name: "web", Spec: fsm.Spec{Alert: fsm.AlertRules{P95: "2s"}}}
 		web.Revisions = append(revisions{revision(1, 2*time.Hour, fsm.Good)}, x.revisions...)

@@ -44,7 +44,8 @@ func TestUIKnowsAllNodesOfDevCluster(t *testing.T) {
 	}
 	for socket, want := range map[string]bool{"run/node1/orchd.sock": true, "run/orchd/orchd.sock": false} {
 		connector := &connection.Connector{Addr: socket}
-		cfg, err := ui.Commands{Session: &cli.Session{Connect: connector.Connect}, Connector: connector}.Config(t.Context())
+		session := &cli.Session{Connect: connector.Connect}
+		cfg, err := ui.Commands{Session: session, Connector: connector}.Config(t.Context())
 		if err != nil || cfg.Addrs[0] != socket || slices.Contains(cfg.Addrs, "run/node2/orchd.sock") != want {
 			t.Errorf("%s: addresses = %v, %v; want node2: %t", socket, cfg.Addrs, err, want)
 		}

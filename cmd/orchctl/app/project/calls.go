@@ -72,7 +72,8 @@ func describeCallCoverage(calls api.Calls) string {
 		text = fmt.Sprintf("Calls are known since %s (%s ago); rarer ones may be missing.", cli.FormatTime(since), api.FormatAge(time.Since(since)))
 	}
 	if len(calls.Missing) > 0 {
-		text += fmt.Sprintf(" Those of the containers on %s are missing: no response.", strings.Join(calls.Missing, ", "))
+		text += fmt.Sprintf(" Those of the containers on %s are missing: no response.",
+			strings.Join(calls.Missing, ", "))
 	}
 	return text
 }

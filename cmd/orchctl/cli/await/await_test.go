@@ -152,9 +152,12 @@ func TestPollShowsProgress(t *testing.T) {
 func TestStartWaitsForLastGoodVersion(t *testing.T) {
 	const wait = "waiting for migrate to complete, but it has failed"
 	for reason, fails := range map[string]bool{wait: true, "starting revision 1, the last good one": false} {
+		code := fsm.CauseOther
+		if reason == wait {
+			code = fsm.CauseDependency
+		}
 		o := api.Overview{Services: map[string]api.ServiceSettings{"web": {}},
-			Containers: []api.Row{{Service: "web", Number: 1, Phase: fsm.Pending, Reason: reason,
-				Code: fsm.ParseCause(fsm.TextOfAPIRow, reason).Code}},
+			Containers: []api.Row{{Service: "web", Number: 1, Phase: fsm.Pending, Reason: reason, Code: code}},
 			Status: api.Status{Services: []api.ServiceStatus{{Name: "web"}},
 				Impaired: []api.Impairment{{What: "dependency", Subject: "web", Reason: "web is " + wait}}}}
 		if _, err := (&startWatch{}).check(watchService(o, "web")); (err != nil) != fails {
