@@ -76,17 +76,3 @@ func TestHelpAndManPageShowFlagsInGroups(t *testing.T) {
 		})
 	}
 }
-
-func TestResetKeepsItsOldName(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "data")
-	fail := func(name string) string {
-		err := run(t.Context(), []string{name, "--data-dir", dir}, io.Discard, io.Discard)
-		if err == nil || !strings.Contains(err.Error(), dir) {
-			t.Fatalf("orchd %s without a node: error = %v, want one that names the data directory", name, err)
-		}
-		return err.Error()
-	}
-	if reset, old := fail("reset"), fail("anew"); reset != old {
-		t.Errorf("reset fails with %q, but its old name with %q", reset, old)
-	}
-}

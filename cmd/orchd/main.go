@@ -116,8 +116,7 @@ func rootCommand(stdout, stderr io.Writer) *cobra.Command {
 	root.Flags().BoolVar(&cfg.Relieve, "relieve", false,
 		"Take over from this node's running orchd, which exits after its last connection closes (for a service manager's reload)")
 	root.Flags().StringVar(&format, "log-format", "text", "Log format: text, json, or journal (for systemd, without timestamps)")
-	root.AddCommand(checkEngineCommand(&cfg, stdout), purgeCommand(&cfg, stdout), resetCommand(&cfg, stdout),
-		resetAliasCommand(&cfg, stdout))
+	root.AddCommand(checkEngineCommand(&cfg, stdout), purgeCommand(&cfg, stdout), resetCommand(&cfg, stdout))
 	root.AddCommand(watchdogCommand(stderr))
 
 	root.AddCommand(volumeHelperCommand(), restoreHelperCommand(), manCommand(), &cobra.Command{

@@ -44,11 +44,3 @@ Start orchd, then rejoin the cluster with a new join token from another node:
 		},
 	}
 }
-
-// resetAliasCommand is reset under its released name. Unlike a cobra alias, it keeps its man page
-// and its shell completion.
-func resetAliasCommand(cfg *agent.Config, stdout io.Writer) *cobra.Command {
-	cmd := resetCommand(cfg, stdout)
-	cmd.Use, cmd.Short = "anew", "Alias for 'orchd reset'"
-	return cmd
-}

@@ -106,7 +106,7 @@ func TestEachRuleFindsItsViolations(t *testing.T) {
 			"scripts/testkit/fixture/a.go": addressSample(`s := httptest.NewServer(nil); s.Close(); get(s.URL)`),
 		}, []string{"scripts/testkit/fixture/a.go:4"}},
 		{"retired words", map[string]string{
-			"agent/a.go":          "package agent\n\n// It Can not start.\nfunc beginAnew() {}\n\n// Their amendment: run 'orchd anew'.\n",
+			"agent/a.go":          "package agent\n\n// It Can not start.\nfunc beginAnew() {}\n\n// Their amendment: see last-words.\n",
 			"agent/deprecated.go": "package agent\n\nfunc Anew() {}\n",
 			"docs/a.md":           "# A\nMend the disk.\n",
 			"fsm/testdata/a.txt":  "anew\n",

@@ -34,7 +34,6 @@ var retiredWords = map[string]string{
 
 // releasedSpellings are formats and exported names that contain a retired word and cannot change.
 var releasedSpellings = []string{
-	"orchd anew", `"anew"`, // the old name of 'orchd reset'
 	`"unborne"`, "`unborne`", // an error code
 	"last-words", "`LastWords`", // a route, a directory and a method
 	"can not run on",                 // fsm.ReasonCannotRun
