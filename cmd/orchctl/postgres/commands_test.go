@@ -218,7 +218,8 @@ func TestPostgresCreateSharesOnlyWithATypedProject(t *testing.T) {
 	secrets := c.spec("db").SecretEnv["TLS_KEY"]
 	t.Setenv("ORCH_PROJECT", "blog")
 	for args, want := range map[string]string{
-		"": "postgresql" + printedURL, "-p shop": "postgresql" + printedURL, "--script=. --project previews:shop": "postgres" + printedURL,
+		"": "postgresql" + printedURL, "-p shop": "postgresql" + printedURL,
+		"--project previews:shop": "postgresql" + printedURL,
 	} {
 		var out strings.Builder
 		err := clitest.Execute(t.Context(), strings.Fields("postgres create shop "+args), &out, io.Discard)
@@ -237,11 +238,11 @@ func TestPostgresPassesArgumentsAndExitCodes(t *testing.T) {
 	c.script("-v name=shop_old", prints("shop\n"))
 	c.script("-c X", failsWith(""))
 	for args, want := range map[string]string{
-		"--timeout 1m -p shop postgres psql -c X -o file":   "db/0 member psql app -c X -o file",
-		"postgres psql --superuser -- -c X":                 "db/0 member psql postgres -c X",
-		"postgres psql --script=. --database shop_old -c X": "db/2 env PGDATABASE=shop_old PGUSER=shop psql -c X",
-		"postgres psql --superuser --database=shop -c X":    "db/2 env PGDATABASE=shop PGUSER=postgres psql -c X",
-		"postgres patronictl list --help -c X":              "db/0 patronictl list --help -c X",
+		"--timeout 1m -p shop postgres psql -c X -o file": "db/0 member psql app -c X -o file",
+		"postgres psql --superuser -- -c X":               "db/0 member psql postgres -c X",
+		"postgres psql --database shop_old -c X":          "db/2 env PGDATABASE=shop_old PGUSER=shop psql -c X",
+		"postgres psql --superuser --database=shop -c X":  "db/2 env PGDATABASE=shop PGUSER=postgres psql -c X",
+		"postgres patronictl list --help -c X":            "db/0 patronictl list --help -c X",
 	} {
 		_, err := clitest.Run(t, strings.Fields(args)...)
 		exit := cli.ExitError{}

@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -21,9 +19,7 @@ import (
 
 // printURL prints the URL that the image has printed, in the form that the driver needs.
 func (p *installation) printURL(database string, d driver, url string) error {
-	if p.scriptDir == "" || p.cmd.Flags().Changed("driver") {
-		url = d.url(url)
-	}
+	url = d.url(url)
 	return p.PrintResult(map[string]string{"database": database, "url": url}, "%s", url)
 }
 
@@ -179,9 +175,7 @@ func (c *commands) listCommand() *cobra.Command {
 
 func (p *installation) list() error {
 	tooOld := p.requireCurrentImage("-o json")
-	// The released script gets the output that it had, and an old image has no other.
-	printsPlainList := p.scriptDir != "" || (tooOld != nil && p.Output != "json")
-	if printsPlainList {
+	if tooOld != nil && p.Output != "json" { // an old image has only its own list
 		return p.stream(p.ctx, "list the databases", p.onPrimary("databases", "list"), nil, p.Stdout)
 	}
 	if tooOld != nil {
@@ -329,9 +323,6 @@ func (p *installation) printActsSpec() error {
 	}
 
 	file, err := files.ReadFile("acts.yaml")
-	if p.scriptDir != "" {
-		file, err = os.ReadFile(filepath.Join(p.scriptDir, "../acts/acts.yaml"))
-	}
 	if err != nil {
 		return err
 	}

@@ -42,20 +42,16 @@ const (
 // commands makes the subcommands.
 type commands struct {
 	*cli.Session
-	// scriptDir is the directory of the released script, if that runs the command. It gets the output that it had.
-	scriptDir string
 }
 
 // Command returns 'orchctl postgres'.
 func Command(session *cli.Session) *cobra.Command {
 	c := &commands{Session: session}
-	cmd := cli.ParentCommand("postgres", "Run a replicated PostgreSQL, and manage its databases",
+	return cli.ParentCommand("postgres", "Run a replicated PostgreSQL, and manage its databases",
 		c.startCommand(), c.updateCommand(), c.statusCommand(), c.createCommand(), c.listCommand(), c.urlCommand(),
 		c.passwordCommand(), c.dropCommand(), c.actsSpecCommand(), c.psqlCommand(), c.patronictlCommand(),
 		c.backupCommand(), c.archiveCommand(), c.restoreCommand(), c.recoverCommand())
-	cmd.PersistentFlags().StringVar(&c.scriptDir, "script", "", "Behave like the script postgres in this directory")
-	cmd.PersistentFlags().Lookup("script").Hidden = true
-	return cmd
+
 }
 
 // installation is the cluster's PostgreSQL, as one command sees it.

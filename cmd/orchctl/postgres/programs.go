@@ -133,7 +133,7 @@ func (c *commands) passThrough(cmd *cobra.Command,
 		if err := cmd.Flags().Parse(own); err != nil {
 			return cli.WithUsage(cmd, err)
 		}
-		if c.scriptDir == "" && slices.Equal(args, []string{"--help"}) {
+		if slices.Equal(args, []string{"--help"}) {
 			return cmd.Help()
 		}
 

@@ -143,7 +143,7 @@ With --as, it stays in use, and the restored one gets that name.
 
 // confirm asks only in a terminal, because no data is lost.
 func (o *restoreOptions) confirm(p *installation) error {
-	return p.Confirm(p.cmd, o.yes || o.as != "" || p.scriptDir != "" || !cli.StdinIsTerminal(p.cmd),
+	return p.Confirm(p.cmd, o.yes || o.as != "" || !cli.StdinIsTerminal(p.cmd),
 		"Replace the database "+o.database+"? The current one is kept under another name.")
 }
 

@@ -1,6 +1,6 @@
 package e2e
 
-// These steps of TestPostgresRecipe use what only orchctl postgres has. Their repository is their own.
+// These steps of TestPostgresRecipe use the archive and attached databases. Their repository is their own.
 
 // updateFromScript begins with the last installation that the script made by itself.
 func (c postgresScenario) updateFromScript() {
@@ -10,8 +10,9 @@ docker build -q --network host --build-arg BASE=orch-test-debian:13 -t orch-test
 orchctl backup init "$PWD/archives" --yes | sed -n 's/^Password: //p' >archives.password
 script/postgres start --image orch-test-postgres:de7fde66
 script/postgres create shop >script.url
-postgres psql --database shop -c 'CREATE TABLE t AS SELECT 1 AS n'`)
-	c.expect("postgres url shop | diff script.url -; orchctl postgres ls | cut -d' ' -f1", "NAME\napp\nshop")
+orchctl postgres psql --database shop -c 'CREATE TABLE t AS SELECT 1 AS n'`)
+	c.expect("orchctl postgres url shop | sed s/^postgresql:/postgres:/ | diff script.url -", "")
+	c.expect("orchctl postgres ls | cut -d' ' -f1", "NAME\napp\nshop")
 	c.expectFailure("orchctl postgres archive on", "first run 'orchctl postgres update'")
 	// Without a local Docker, a node checks the image.
 	c.expectFailure("DOCKER_HOST=unix://$PWD/none.sock orchctl postgres update --image orch-test-debian:13", "cannot use the image")

@@ -13,7 +13,7 @@ import (
 	"orch/scripts/testkit/testutil"
 )
 
-// postgresScenario is three nodes on which the script deploy/postgres/postgres runs.
+// postgresScenario is three nodes on which 'orchctl postgres' runs.
 type postgresScenario struct {
 	*cluster
 	dir string // outlives the cluster
@@ -23,11 +23,11 @@ func newPostgresCluster(t *testing.T, dir string) postgresScenario {
 	return postgresScenario{newVolumeCluster(t, 3, ""), dir}
 }
 
-// try runs a shell script, in which postgres is the script of this checkout.
+// try runs a shell script, with the orchctl of this checkout.
 func (c postgresScenario) try(script string) (string, error) {
 	root, _ := filepath.Abs("../../..")
 	cmd := exec.CommandContext(c.ctx, "bash", "-euo", "pipefail", "-c", script)
-	cmd.Env = append(os.Environ(), "ORCH_ADDR="+c.via.Socket, "ROOT="+root, "PATH="+binaries.Dir+":"+root+"/deploy/postgres:"+os.Getenv("PATH"))
+	cmd.Env = append(os.Environ(), "ORCH_ADDR="+c.via.Socket, "ROOT="+root, "PATH="+binaries.Dir+":"+os.Getenv("PATH"))
 	var log strings.Builder
 	cmd.Dir, cmd.Stderr, cmd.WaitDelay = c.dir, &log, time.Second
 	out, err := cmd.Output()
@@ -88,9 +88,9 @@ func TestPostgresRecipe(t *testing.T) {
 }
 
 func (c postgresScenario) startNew() {
-	c.expectFailure(`"$ROOT/scripts/machines/postgres-image"; postgres start --image orch-test-debian:13`, "cannot use the image")
-	c.sh(`postgres start --image "$("$ROOT/scripts/machines/postgres-image")"; postgres create shop; postgres psql -c SELECT`)
-	c.expect("postgres drop shop --yes; postgres ls | cut -d' ' -f1", "NAME\napp")
+	c.expectFailure(`"$ROOT/scripts/machines/postgres-image"; orchctl postgres start --image orch-test-debian:13`, "cannot use the image")
+	c.sh(`orchctl postgres start --image "$("$ROOT/scripts/machines/postgres-image")"; orchctl postgres create shop; orchctl postgres psql -c SELECT`)
+	c.expect("orchctl postgres drop shop --yes; orchctl postgres ls | cut -d' ' -f1", "NAME\napp")
 }
 
 func (c postgresScenario) updateFromRelease() {
@@ -100,8 +100,8 @@ docker build -q --network host --build-arg BASE=orch-test-debian:13 -t orch-test
 orchctl backup init "$PWD/repository" --yes | sed -n 's/^Password: //p' >password
 released/postgres start --image orch-test-postgres:dff53afc
 orchctl get db | sed 's/memory_mib: 512/memory_mib: 640/' | orchctl apply -f - --yes --wait 5m
-postgres psql -c 'CREATE TABLE t (n int)'`)
-	c.expectFailure("postgres create shop", "first run")
+orchctl postgres psql -c 'CREATE TABLE t (n int)'`)
+	c.expectFailure("orchctl postgres create shop", "first run")
 	ctx, stop := context.WithCancel(c.ctx)
 	defer stop()
 	acknowledged := make(chan []string, 1)
@@ -114,11 +114,11 @@ postgres psql -c 'CREATE TABLE t (n int)'`)
 		}
 		acknowledged <- rows
 	}()
-	c.sh(`postgres update --image "$(cat image)"`)
+	c.sh(`orchctl postgres update --image "$(cat image)"`)
 	stop()
 	rows := <-acknowledged
-	c.expect("postgres psql -XAtc 'SELECT count(*) FROM t WHERE n IN ("+strings.Join(rows, ",")+")'", fmt.Sprint(len(rows)))
-	c.expect(`orchctl get db >db.yaml; postgres update --image "$(cat image)" >&2; orchctl get db | diff db.yaml -
+	c.expect("orchctl postgres psql -XAtc 'SELECT count(*) FROM t WHERE n IN ("+strings.Join(rows, ",")+")'", fmt.Sprint(len(rows)))
+	c.expect(`orchctl get db >db.yaml; orchctl postgres update --image "$(cat image)" >&2; orchctl get db | diff db.yaml -
 grep -cE 'memory_mib: 640|shm_size: 256m|restore_hint:|- orch-postgres$' db.yaml`, "4")
 }
 
@@ -139,8 +139,8 @@ func (c postgresScenario) createDatabases() {
 	const generations = `orchctl ps db -o json | grep -oE '"generation": *[0-9]+'`
 	before := c.sh(generations)
 	c.sh(`orchctl project create shop
-for project in shop blog blog; do postgres create $project --project $project >$project.url; done
-postgres backup --every 2h; postgres backup --every 90m`)
+for project in shop blog blog; do orchctl postgres create $project --project $project >$project.url; done
+orchctl postgres backup --every 2h; orchctl postgres backup --every 90m`)
 	c.expect(generations, before)
 	c.expect(`orchctl get db | grep -E '^      every:|^  - (shop|blog)$' | tr -d ' ' | sort | paste -s`, "-blog\t-shop\tevery:1h30m0s\tevery:24h0m0s")
 	apply := strings.Replace(applyShops, "--yes", "--yes --wait 2m $([ $project = shop ] || echo --separate)", 1)
@@ -149,15 +149,15 @@ postgres backup --every 2h; postgres backup --every 90m`)
 	c.expectFailure(`orchctl exec shop-db -- sh -c 'psql "$URL" -c "\c blog"'`, "pg_hba.conf rejects")
 	c.expectFailure("orchctl exec shop-db -- getent hosts etcd.orch etcd-1.etcd.orch", "exit status 2")
 	c.sh(`for volume in postgres-data postgres-databases; do orchctl volume backup $volume; orchctl volume verify $volume; done
-for name in shop blog; do postgres psql --database $name -c "UPDATE t SET v = 'newer'"; done
-postgres restore --database shop`)
-	c.expect("for name in shop blog; do postgres psql --database $name -XAtc 'TABLE t'; done", "shop\nnewer")
-	c.expectFailure("postgres drop blog </dev/null", "--yes")
-	c.sh(`postgres drop "$(postgres ls | grep -o '^shop_[0-9_]*')" --yes
-postgres psql --database blog -c "UPDATE t SET v = 'blog'"
-postgres password blog >blog.url`)
+for name in shop blog; do orchctl postgres psql --database $name -c "UPDATE t SET v = 'newer'"; done
+orchctl postgres restore --database shop`)
+	c.expect("for name in shop blog; do orchctl postgres psql --database $name -XAtc 'TABLE t'; done", "shop\nnewer")
+	c.expectFailure("orchctl postgres drop blog </dev/null", "--yes")
+	c.sh(`orchctl postgres drop "$(orchctl postgres ls | grep -o '^shop_[0-9_]*')" --yes
+orchctl postgres psql --database blog -c "UPDATE t SET v = 'blog'"
+orchctl postgres password blog >blog.url`)
 	c.sh(apply) // blog needs its new URL
-	c.sh(`orchctl volume restore postgres-data --stdout >app.dump; postgres restore app.dump
+	c.sh(`orchctl volume restore postgres-data --stdout >app.dump; orchctl postgres restore app.dump
 orchctl backup now`)
 	c.expect("orchctl logs db | grep -cF $(cut -d: -f3 shop.url | cut -d@ -f1) || true", "0")
 }
@@ -184,7 +184,7 @@ docker rm -f $container`, c.Nodes[0].VolumeDir(), c.Nodes[1].VolumeDir(), c.Node
 
 // rehearse begins with every service stopped. The recovery must leave the applications so.
 func (c postgresScenario) rehearse() {
-	c.t.Log(c.sh(`orchctl backup restore "$PWD/repository" --password-file password --rehearse --yes; postgres recover 2>&1`))
+	c.t.Log(c.sh(`orchctl backup restore "$PWD/repository" --password-file password --rehearse --yes; orchctl postgres recover 2>&1`))
 	c.expect("orchctl ls | grep -c stopped", "2")
 	c.sh("orchctl start shop-db blog-db")
 	c.expectApplications()
@@ -204,28 +204,28 @@ for service in db etcd; do orchctl get $service >$service.yaml; orchctl service 
 	c.sh(`{ cat db.yaml; echo 'shared_with: [shop]'; } | orchctl apply -f - --yes; orchctl stop db
 orchctl apply -f etcd.yaml --yes; orchctl stop etcd; orchctl project create shop`)
 	c.sh(strings.Replace(applyShops, "--yes", "--yes $([ $project = shop ] || echo --separate)", 1))
-	c.expectFailure("postgres recover --from ffffffff", "found no dump")
+	c.expectFailure("orchctl postgres recover --from ffffffff", "found no dump")
 	from := c.sh("orchctl volume backups postgres-databases | awk 'NR == 2 { print $1 }'")
-	c.sh(`postgres recover --from ` + from + ` --image "$(cat image)" >log 2>&1 &
+	c.sh(`orchctl postgres recover --from ` + from + ` --image "$(cat image)" >log 2>&1 &
 until grep -q 'Waiting for a primary' log; do kill -0 $! || { cat log; exit 1; }; sleep 0.2; done; kill $!
-until postgres ls; do sleep 1; done`)
-	c.expectFailure("postgres psql -c SELECT", `database "app" does not exist`)
-	c.expectFailure("postgres start", "a recovery is unfinished")
-	c.t.Log(c.sh("postgres recover --from " + from + " 2>&1"))
+until orchctl postgres ls; do sleep 1; done`)
+	c.expectFailure("orchctl postgres psql -c SELECT", `database "app" does not exist`)
+	c.expectFailure("orchctl postgres start", "a recovery is unfinished")
+	c.t.Log(c.sh("orchctl postgres recover --from " + from + " 2>&1"))
 	c.expectApplications()
-	c.expect("postgres url blog | diff blog.url -; postgres psql -XAtc 'SELECT count(*) > 0 FROM t'", "t")
-	c.sh("postgres psql --database shop -c 'DELETE FROM t'; postgres recover --from " + from)
-	c.expect("postgres psql --database shop -XAtc 'TABLE t'", "")
+	c.expect("orchctl postgres url blog | diff blog.url -; orchctl postgres psql -XAtc 'SELECT count(*) > 0 FROM t'", "t")
+	c.sh("orchctl postgres psql --database shop -c 'DELETE FROM t'; orchctl postgres recover --from " + from)
+	c.expect("orchctl postgres psql --database shop -XAtc 'TABLE t'", "")
 }
 
 // recoverOnlyApp has neither the services nor a dump of all databases.
 func (c postgresScenario) recoverOnlyApp() {
 	c.sh(`orchctl backup init "$PWD/repository" --password-file password`)
-	c.expectFailure("postgres recover", "several dumps could be meant")
+	c.expectFailure("orchctl postgres recover", "several dumps could be meant")
 	c.sh(`export RESTIC_REPOSITORY=repository RESTIC_PASSWORD_FILE=password
 keep=$(orchctl volume backups postgres-data | awk '/from cluster/ { if (!($NF in newest)) newest[$NF] = $1; oldest = $NF } END { print newest[oldest] }')
 restic unlock --remove-all --no-cache
 restic list snapshots --no-cache | grep -v ^$keep | xargs restic forget --no-cache
-postgres recover --image "$(cat image)"`)
-	c.expect("postgres psql -XAtc 'SELECT count(*) > 0 FROM t'", "t")
+orchctl postgres recover --image "$(cat image)"`)
+	c.expect("orchctl postgres psql -XAtc 'SELECT count(*) > 0 FROM t'", "t")
 }

@@ -15,7 +15,7 @@ import (
 	"orch/scripts/testkit/testcluster"
 )
 
-const postgresCommand = "/usr/lib/orch/postgres/postgres"
+const postgresCommand = "orchctl postgres"
 
 // databaseScenario is a lab that runs the replicated PostgreSQL, with acts on it, and a client of both.
 type databaseScenario struct {
