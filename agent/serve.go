@@ -145,7 +145,7 @@ func (n *Node) serveMetrics(ctx context.Context, l net.Listener) error {
 
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(n.cfg.Registry, promhttp.HandlerOpts{}))
-	mux.Handle("GET /", api.DashboardHandler(n.member.Views, n.status))
+	mux.Handle("GET /", api.DashboardHandler(n.member.Views, n.status, n.status))
 	mux.Handle("GET /-/", api.HealthHandler(n.status))
 
 	s := &http.Server{

@@ -389,7 +389,7 @@ func TestWebPagesAreRefused(t *testing.T) {
 func TestDashboardShowsTheTable(t *testing.T) {
 	n, _ := startLeader(t)
 	w := httptest.NewRecorder()
-	DashboardHandler(n, n).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
+	DashboardHandler(n, n, nil).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
 	for _, want := range []string{"acts/1", "8000", "True", "Leader n1", "relaunch acts/1", "500 ms"} {
 		if !strings.Contains(w.Body.String(), want) {
 			t.Errorf("no %q in %s", want, w.Body)
@@ -405,7 +405,7 @@ func TestDashboardEscapesContainerText(t *testing.T) {
 		t.Fatal(err)
 	}
 	w := httptest.NewRecorder()
-	DashboardHandler(n, n).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
+	DashboardHandler(n, n, nil).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
 	if body := w.Body.String(); strings.Contains(body, "<script") || !strings.Contains(body, "&lt;script&gt;") || strings.Contains(body, "http://") || strings.Contains(body, "https://") {
 		t.Errorf("page = %s, want no script and no external resources", body)
 	}

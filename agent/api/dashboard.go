@@ -34,7 +34,8 @@ th, td { text-align: left; padding: .25rem .8rem .25rem 0; border-bottom: 1px so
 `))
 
 // DashboardHandler returns the read-only status page that the metrics listener serves on loopback.
-func DashboardHandler(state interface{ View() *fsm.State }, status StatusReporter) http.Handler {
+// lister may be nil.
+func DashboardHandler(state interface{ View() *fsm.State }, status StatusReporter, lister UnplacedLister) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/" {
 			http.NotFound(w, r)
@@ -47,7 +48,7 @@ func DashboardHandler(state interface{ View() *fsm.State }, status StatusReporte
 
 		v, report := state.View(), status.Report()
 		var unplaced map[string]fsm.Container
-		if lister, ok := status.(UnplacedLister); ok {
+		if lister != nil {
 			unplaced = lister.UnplacedRows(v)
 		}
 

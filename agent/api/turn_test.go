@@ -27,7 +27,7 @@ func TestOnlyAnExactTurnIsShownAsNext(t *testing.T) {
 		}
 
 		page := httptest.NewRecorder()
-		DashboardHandler(n, n).ServeHTTP(page, httptest.NewRequest(http.MethodGet, "/", nil))
+		DashboardHandler(n, n, nil).ServeHTTP(page, httptest.NewRequest(http.MethodGet, "/", nil))
 		if want := "<td>True<td>" + cell + "<td>"; !strings.Contains(page.Body.String(), want) {
 			t.Errorf("%s: no %q in %s", turn, want, page.Body)
 		}
