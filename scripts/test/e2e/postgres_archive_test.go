@@ -4,7 +4,7 @@ package e2e
 
 // updateFromScript begins with the last installation that the script made by itself.
 func (c postgresScenario) updateFromScript() {
-	c.sh(`"$ROOT/scripts/machines/postgres-image" >image
+	c.sh(`"$ROOT/scripts/test/machines/postgres-image" >image
 git -C "$ROOT" archive de7fde66:deploy/postgres --prefix=script/ | tar -x
 docker build -q --network host --build-arg BASE=orch-test-debian:13 -t orch-test-postgres:de7fde66 script
 orchctl backup init "$PWD/archives" --yes | sed -n 's/^Password: //p' >archives.password

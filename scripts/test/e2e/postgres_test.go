@@ -88,13 +88,13 @@ func TestPostgresRecipe(t *testing.T) {
 }
 
 func (c postgresScenario) startNew() {
-	c.expectFailure(`"$ROOT/scripts/machines/postgres-image"; orchctl postgres start --image orch-test-debian:13`, "cannot use the image")
-	c.sh(`orchctl postgres start --image "$("$ROOT/scripts/machines/postgres-image")"; orchctl postgres create shop; orchctl postgres psql -c SELECT`)
+	c.expectFailure(`"$ROOT/scripts/test/machines/postgres-image"; orchctl postgres start --image orch-test-debian:13`, "cannot use the image")
+	c.sh(`orchctl postgres start --image "$("$ROOT/scripts/test/machines/postgres-image")"; orchctl postgres create shop; orchctl postgres psql -c SELECT`)
 	c.expect("orchctl postgres drop shop --yes; orchctl postgres ls | cut -d' ' -f1", "NAME\napp")
 }
 
 func (c postgresScenario) updateFromRelease() {
-	c.sh(`"$ROOT/scripts/machines/postgres-image" >image
+	c.sh(`"$ROOT/scripts/test/machines/postgres-image" >image
 git -C "$ROOT" archive dff53afc:deploy/postgres --prefix=released/ | tar -x
 docker build -q --network host --build-arg BASE=orch-test-debian:13 -t orch-test-postgres:dff53afc released
 orchctl backup init "$PWD/repository" --yes | sed -n 's/^Password: //p' >password
