@@ -18,7 +18,6 @@ overrides:
     # apt installs the first one unless another is installed. The others conflict with docker.io,
     # and apt may remove one that is not listed.
     recommends: ["docker.io | docker-ce | docker-ce-cli | moby-engine | podman-docker", restic]
-    scripts: {preinstall: package/preinstall.sh}
   rpm:
     depends: [iptables, shadow-utils]
     recommends: ["(moby-engine or docker-ce or docker)", restic]
@@ -47,6 +46,7 @@ contents:
   - {src: usr/share/zsh/site-functions/_orchctl, dst: /usr/share/zsh/site-functions/_orchctl}
   - {src: usr/share/fish/vendor_completions.d/orchctl.fish, dst: /usr/share/fish/vendor_completions.d/orchctl.fish}
 scripts:
+  preinstall: package/preinstall.sh
   postinstall: package/postinstall.sh
   preremove: package/preremove.sh
   postremove: package/postremove.sh
