@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,6 +24,9 @@ func (r *runner) apply(ctx context.Context, p plan) (Cluster, error) {
 	c := Cluster{Routes: map[string]ssh.Route{}, WireGuard: p.wireGuard, Public: p.public}
 	r.noteDownServices()
 
+	if err := r.upgradeStopped(ctx, p.start); err != nil {
+		return c, err
+	}
 	for _, m := range p.upgrade {
 		if err := r.upgrade(ctx, m); err != nil {
 			return c, err
@@ -42,6 +46,14 @@ func (r *runner) apply(ctx context.Context, p plan) (Cluster, error) {
 	first := r.machines[0]
 	if err := first.query(ctx, &c.Status, "status"); err != nil {
 		return c, err
+	}
+
+	if slices.Contains(p.start, first) { // it could not tell before
+		var t tunnel
+		if err := first.query(ctx, &t, "wireguard", "status"); err != nil {
+			return c, err
+		}
+		c.WireGuard = t.isOn()
 	}
 
 	for _, m := range r.machines {

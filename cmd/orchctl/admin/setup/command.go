@@ -31,7 +31,8 @@ func (a Commands) Setup() *cobra.Command {
 setup checks all machines first, and changes nothing if one has a problem. Then it installs
 orch on new machines, with Docker and restic if they are missing, and joins them to the cluster of
 the first machine, which it creates if necessary. Nodes with an older release are upgraded one at
-a time. If setup is interrupted, run it again.
+a time. A release before 1.0.0 has to be stopped on all nodes first, and setup starts them again.
+If setup is interrupted, run it again.
 
 It uses your ssh, with its keys and configuration. USER is root or can use sudo without a
 password. Later commands also connect through ssh, so no other port has to be open to you.`,

@@ -63,6 +63,8 @@ type facts struct {
 	wireGuardOn                         bool
 	options                             string // ORCHD_OPTS
 	arguments                           string // of the running orchd
+	processVersion                      string // of the running orchd
+	stopped                             bool   // orchd's unit is neither running nor starting
 	plainOptions                        bool   // setup can add to them without losing any
 	portsDeferred                       bool
 	clusterID                           string
@@ -78,6 +80,11 @@ type disk struct {
 	use, mount string
 	freeMiB    int64
 }
+
+// tunnel is the output of 'orchctl wireguard status'.
+type tunnel struct{ Mode string }
+
+func (t tunnel) isOn() bool { return t.Mode != "" && t.Mode != "off" }
 
 var plainOptionsRE = regexp.MustCompile(`^("[^"'\\]*"|'[^"'\\]*'|[^"'\\]*)$`)
 
@@ -105,6 +112,8 @@ func parseFacts(text string) (facts, error) {
 		runsCompose:     one("compose") != "",
 		uncheckedDisks:  all["unchecked_disk"],
 		arguments:       one("arguments"),
+		processVersion:  one("process_version"),
+		stopped:         one("stopped") != "",
 		modulesMissing:  one("modules_missing"),
 		nftablesFlushes: all["nftables_flush"],
 		plainOptions:    plainOptionsRE.MatchString(one("options")) && one("own_unit") == "",
@@ -137,10 +146,10 @@ func parseFacts(text string) (facts, error) {
 		NodeID    string `json:"node_id"`
 	}
 
-	var tunnel struct{ Mode string }
+	var wireGuard tunnel
 	_ = json.Unmarshal([]byte(one("identity_before_reset")), &beforeReset) // orchd ignores a damaged one too
 
-	for key, into := range map[string]any{"identity": &identity, "status": &f.status, "tunnel": &tunnel} {
+	for key, into := range map[string]any{"identity": &identity, "status": &f.status, "tunnel": &wireGuard} {
 		if err := json.Unmarshal([]byte(cmp.Or(one(key), "null")), into); err != nil {
 			return f, fmt.Errorf("read the node's %s: %w", key, err)
 		}
@@ -151,7 +160,7 @@ func parseFacts(text string) (facts, error) {
 		f.clusterID = cmp.Or(f.status.ClusterID, f.clusterID)
 	}
 
-	f.wireGuardOn = tunnel.Mode != "" && tunnel.Mode != "off"
+	f.wireGuardOn = wireGuard.isOn()
 	return f, nil
 }
 

@@ -102,6 +102,9 @@ fi
 echo "options=$(sed -n 's/^\s*ORCHD_OPTS\s*=\s*//p' /etc/default/orchd | tail -n 1)"
 pid=$(systemctl show --value -p MainPID orchd)
 echo "arguments=$(tr '\0\n' '  ' <"/proc/${pid:-0}/cmdline")"
+# The file on disk is already the next release after an upgrade that failed.
+echo "process_version=$("/proc/${pid:-0}/exe" version)"
+case $(systemctl show --value -p ActiveState orchd) in inactive | failed) echo stopped=yes ;; esac
 unit=$(sed 's/\s*$//' /etc/systemd/system/orchd.service{,.d/*.conf})
 grep -qE '^\s*(Environment=.*ORCHD_OPTS|EnvironmentFile=$|ExecStart=)' <<<"$unit" && echo own_unit=yes
 sed -n 's/^\s*EnvironmentFile=-\?//p' <<<"$unit" | xargs -rd '\n' sed -n 's/^\s*ORCHD_OPTS.*/own_unit=yes/p'

@@ -20,7 +20,8 @@ const (
 // plan is what setup will do, provided that no machine has a problem.
 type plan struct {
 	upgrade, add []*machine
-	public       bool // some traffic between nodes crosses the internet
+	start        []*machine // stopped members, which are upgraded together
+	public       bool       // some traffic between nodes crosses the internet
 	wireGuard    bool
 }
 
@@ -40,12 +41,14 @@ func makePlan(machines []*machine, r release, cfg Config) (p plan) {
 	resumeOrder(machines, r.version)
 	first := machines[0]
 	machines = slices.DeleteFunc(slices.Clone(machines), func(m *machine) bool { return !m.inspected })
+	p.start = membersToStart(machines)
 	for _, m := range machines {
 		m.chooseAddress(cfg.nodeAddr(m.target))
 		p.public = p.public || isPublic(m.peerIP())
+		isCurrent := m.installed == r.version && m.runningVersion() == r.version
 		if !m.isMember() {
 			p.add = append(p.add, m)
-		} else if m.installed != r.version || m.runningVersion() != r.version {
+		} else if !isCurrent && !slices.Contains(p.start, m) {
 			p.upgrade = append(p.upgrade, m)
 		}
 	}
@@ -59,15 +62,19 @@ func makePlan(machines []*machine, r release, cfg Config) (p plan) {
 	profile := clusterProfile(first, p.add)
 	for _, m := range p.add {
 		m.chooseProfile(profile)
+		if slices.Contains(p.start, first) { // the cluster's settings and names are unknown
+			m.report("it cannot join while orchd is stopped on %s: leave it out, and add it afterwards", first.target)
+		}
 	}
 
 	for i, m := range machines {
 		m.checkSystem(r)
+		m.checkRunningRelease()
 		m.checkDockerSnap()
 		m.checkNftables()
 		m.checkDisks()
 		m.checkNetwork(p.wireGuard)
-		m.checkMembership(first)
+		m.checkMembership(first, p.start)
 		m.checkUnique(machines[:i])
 	}
 
@@ -221,14 +228,14 @@ func (m *machine) renameAdvice() string {
 	return "change it with 'hostnamectl set-hostname NAME'"
 }
 
-func (m *machine) checkMembership(first *machine) {
+func (m *machine) checkMembership(first *machine, toStart []*machine) {
 	known := first.inspected && !first.unprivileged
 	switch {
 	case m.isMember() && known && !first.isMember():
 		m.report("it belongs to another cluster (%s): to add machines to that cluster, name this one first", m.clusterID)
 	case m.isMember() && known && m.clusterID != first.clusterID:
 		m.report("it belongs to another cluster (%s) than %s: leave it out, or run 'orchctl leave' on it", m.clusterID, first.target)
-	case m.isMember() && m.status == nil:
+	case m.isMember() && m.status == nil && !slices.Contains(toStart, m):
 		m.report("it is a node, but orchd does not respond: see 'systemctl status orchd' there")
 	case !nodeIDRE.MatchString(m.nodeID()):
 		m.report("the host name %q is not a valid node name: %s", m.nodeID(), m.renameAdvice())

@@ -155,6 +155,9 @@ func (r *runner) check(ctx context.Context) (plan, error) {
 		foreign := m.isMember() && m.clusterID != r.machines[0].clusterID
 		duplicate := slices.ContainsFunc(peers, func(other *machine) bool { return other.bindIP() == m.bindIP() })
 		canTestPorts := m.inspected && len(m.missing) == 0 && m.bindIP() != ""
+		if m.isStoppedMember() { // its WireGuard tunnel may be down
+			continue
+		}
 		if canTestPorts && !foreign && !duplicate {
 			peers = append(peers, m)
 		}

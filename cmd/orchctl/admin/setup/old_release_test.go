@@ -1,0 +1,93 @@
+package setup
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+const oldVersion = "0.20261231.235959+79387f95"
+
+func newStoppedMember(t *testing.T, n int, installed string) *machine {
+	return newMachine(t, n, `identity={"cluster_id":"ours"}`+"\nstopped=yes\ninstalled="+installed)
+}
+
+func TestPlanRefusesARunningOldRelease(t *testing.T) {
+	for version, refused := range map[string]bool{
+		oldVersion: true, "79387f95": true, "5c3e340-dirty": true, "1.0.0~rc1+20270104.gabc": true, "v0.9.0": true,
+		"dev": true, "1.0.0": false, "1.0.0+20270105.172940.g1ff102ed.dirty": false, "1.0.1": false, "1.1.0~rc1": false,
+		"v2.0.0": false, "10.0.0": false,
+	} {
+		for _, m := range []*machine{newMember(t, 1, "1.0.0", "1.0.0"), newMachine(t, 1, "")} {
+			m.processVersion = version
+			makePlan([]*machine{m}, testRelease, Config{})
+
+			problems := strings.Join(m.problems, "\n")
+			if (problems != "") != refused || strings.Contains(problems, "orchd "+version+" is running") != refused {
+				t.Errorf("%s: problems = %q, want a refusal: %t", version, problems, refused)
+			}
+		}
+	}
+}
+
+func TestPlanStartsStoppedMembers(t *testing.T) {
+	for name, c := range map[string]struct {
+		machines []*machine
+		firstNew int // the index of the first machine to start
+		problem  string
+	}{
+		"all old":       {[]*machine{newStoppedMember(t, 1, oldVersion), newStoppedMember(t, 2, oldVersion)}, 0, ""},
+		"interrupted":   {[]*machine{newStoppedMember(t, 1, "2"), newStoppedMember(t, 2, "1.0.0")}, 0, ""},
+		"a late member": {[]*machine{newMember(t, 1, "2", "2"), newStoppedMember(t, 2, oldVersion)}, 1, ""},
+		"not for an upgrade": {
+			[]*machine{newMember(t, 1, "2", "2"), newStoppedMember(t, 2, "1.0.0")}, 2, "orchd does not respond",
+		},
+	} {
+		p := makePlan(c.machines, testRelease, Config{})
+
+		if want := c.machines[c.firstNew:]; !slices.Equal(p.start, want) {
+			t.Errorf("%s: %d machines are started, want %d", name, len(p.start), len(want))
+		}
+		problems := strings.Join(slices.Concat(c.machines[0].problems, c.machines[1].problems), "\n")
+		if (problems == "") != (c.problem == "") || !strings.Contains(problems, c.problem) {
+			t.Errorf("%s: problems = %q, want %q", name, problems, c.problem)
+		}
+	}
+}
+
+func TestPlanAddsNoMachineToAStoppedCluster(t *testing.T) {
+	bare := newMachine(t, 2, "")
+	makePlan([]*machine{newStoppedMember(t, 1, oldVersion), bare}, testRelease, Config{})
+
+	if len(bare.problems) != 1 || !strings.Contains(bare.problems[0], "add it afterwards") {
+		t.Errorf("problems = %q, want the advice to add the machine afterwards", bare.problems)
+	}
+}
+
+func TestOldReleaseIsUpgradedOnceItIsStopped(t *testing.T) {
+	s := newStandIn(t, "Debian 13", files{
+		"var/lib/orchd/node.json": `{"cluster_id": "ours", "node_id": "n1"}`,
+		"usr/bin/dpkg-query":      "#!/bin/sh\necho installed " + oldVersion,
+		"usr/bin/orchctl": `#!/bin/sh
+grep -qsx orchd $ROOT/started && echo '{"cluster_id": "ours", "nodes": [{"id": "n1", "version": "2"}]}'`,
+		"process/exe":   "#!/bin/sh\necho " + oldVersion,
+		"orchd-pid":     "..$ROOT/process", // /proc/PID/exe is then the script above
+		"orchd-state":   "active",
+		"enabled-units": "orchd.socket",
+	})
+	problems := s.problems()
+	for _, want := range []string{"orchd " + oldVersion + " is running", "of 1.0.0 first", "'sudo systemctl stop orchd.socket"} {
+		if !strings.Contains(problems, want) {
+			t.Errorf("problems = %q, want %q", problems, want)
+		}
+	}
+
+	s.write(files{"orchd-pid": "0", "orchd-state": "inactive"})
+	r, err := s.check()
+	s.must(err)
+	s.must(r.upgradeStopped(t.Context(), membersToStart(r.machines)))
+
+	if installed, started := s.read("installed"), s.read("started"); installed != "orch" || started != "orchd.socket\norchd" {
+		t.Errorf("installed %q and started %q, want orch, and the socket before orchd", installed, started)
+	}
+}
