@@ -102,21 +102,26 @@ func TestIdleClusterWritesNothingToItsLog(t *testing.T) {
 	c.expectNoImpairedNode()
 }
 
-// The seventh release does not know the exchange between nodes, and reports nothing about it.
+// The seventh release does not know the exchange between nodes, so its state says nothing about it.
 func TestNoFalseAlarmBesideSeventhRelease(t *testing.T) {
-	testNoFalseAlarmBeside(t, seventhRelease)
+	configure := useRelease(t, seventhRelease)
+	runParallelIdle(t)
+	c, ctx := startClusterWith(t, 3, actsSpec(3, 3), configure)
+	hook := addWebhook(t, ctx, c.via)
+	c.placements(3)
+
+	c.upgradeStopped()
+	c.watchForFalseAlarms(3)
+
+	c.awaitSuccess("upgrade finished", "upgrade", "--finish")
+	c.watchForFalseAlarms(3)
+	expectNoImpairmentMessage(t, hook)
 }
 
 func TestNoFalseAlarmBesideLastRelease(t *testing.T) {
-	testNoFalseAlarmBeside(t, lastRelease)
-}
-
-func testNoFalseAlarmBeside(t *testing.T, release string) {
-	released := buildRelease(t, release)
+	configure := useRelease(t, lastRelease)
 	runParallelIdle(t)
-	c, ctx := startClusterWith(t, 3, actsSpec(3, 3), func(n *testcluster.Node) {
-		n.Binary, n.ExtraArgs = released, []string{"--registries=off"}
-	})
+	c, ctx := startClusterWith(t, 3, actsSpec(3, 3), configure)
 	hook := addWebhook(t, ctx, c.via)
 
 	// First an old node leads one new node, and then a new node leads one old node.
@@ -129,7 +134,11 @@ func testNoFalseAlarmBeside(t *testing.T, release string) {
 	c.upgradeNode(c.Nodes[2])
 	c.awaitSuccess("upgrade finished", "upgrade", "--finish")
 	c.watchForFalseAlarms(3)
+	expectNoImpairmentMessage(t, hook)
+}
 
+func expectNoImpairmentMessage(t *testing.T, hook *webhook) {
+	t.Helper()
 	hook.mu.Lock()
 	defer hook.mu.Unlock()
 	for _, message := range hook.messages {

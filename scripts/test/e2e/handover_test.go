@@ -200,38 +200,47 @@ func TestOldProcessesExitWhenTheNewestIsKilled(t *testing.T) {
 	c.must(n.WaitForPredecessors(stepContext(t, c.ctx, time.Minute)))
 }
 
-func TestHandoverWithSeventhRelease(t *testing.T) {
-	testHandoverWithRelease(t, seventhRelease)
-}
-
-func TestHandoverWithLastRelease(t *testing.T) {
-	testHandoverWithRelease(t, lastRelease)
-}
-
-// A release hands over to this code, and takes over from it again.
-func testHandoverWithRelease(t *testing.T, release string) {
-	released := buildRelease(t, release)
+// startReleasedNode runs handoverDB on one node of a release, so that the cluster has that release's level.
+func startReleasedNode(t *testing.T, release string) (*cluster, *testcluster.Node) {
+	configure := useRelease(t, release)
 	runParallelIdle(t)
 	if os.Geteuid() != 0 {
 		testutil.Missing(t, "service addresses need root")
 	}
-	c := newVolumeCluster(t, 1, testdataImage(t, "ports"), func(n *testcluster.Node) {
-		useFakeSystemd(t, n)
-		n.Binary = released // so that the cluster has its level
-	})
+
+	c := newVolumeCluster(t, 1, testdataImage(t, "ports"), configure, func(n *testcluster.Node) { useFakeSystemd(t, n) })
 	c.apply(fmt.Sprintf(handoverDB, 1))
 	c.awaitHealthy("db", 1)
-	n := c.Nodes[0]
+	return c, c.Nodes[0]
+}
+
+// The seventh release is stopped for its upgrade, which ends its connections. The next handover ends none.
+func TestHandoverWithSeventhRelease(t *testing.T) {
+	c, n := startReleasedNode(t, seventhRelease)
+
+	ofRelease := c.connectPublished(n)
+	c.upgradeStopped()
+	c.awaitEnd(ofRelease)
+	c.awaitHealthy("db", 1)
+
+	conn := c.connectPublished(n)
+	c.must(n.Reload())
+	c.expectOpenFor(2*handover.DrainTimeout, "after the reload", conn)
+
+	c.must(n.Stop(time.Minute))
+	c.must(n.WaitForPredecessors(stepContext(t, c.ctx, time.Minute)))
+}
+
+// The last release hands over to this code, and takes over from it again.
+func TestHandoverWithLastRelease(t *testing.T) {
+	c, n := startReleasedNode(t, lastRelease)
+	released := n.Binary
 
 	ofRelease := c.connectPublished(n)
 	n.Binary = ""
 	c.must(n.Reload())
-	if release == seventhRelease {
-		c.awaitEnd(ofRelease) // that release ends its connections after the longest drain
-	} else {
-		c.expectOpenFor(2*handover.DrainTimeout, "after the upgrade", ofRelease)
-		c.must(ofRelease.out.(net.Conn).Close())
-	}
+	c.expectOpenFor(2*handover.DrainTimeout, "after the upgrade", ofRelease)
+	c.must(ofRelease.out.(net.Conn).Close())
 	c.must(n.WaitForPredecessors(stepContext(t, c.ctx, time.Minute)))
 
 	conn := c.connectPublished(n)

@@ -160,6 +160,31 @@ func TestInstalledByRPM(t *testing.T) {
 	}
 
 	runParallel(t)
+	runIsolated(t, "testdata/rpm.sh", findRPM(t))
+}
+
+// Both packages leave a running orchd from before 1.0.0 as it is, and replace it once it has stopped.
+func TestInstalledRefusesRunningOldRelease(t *testing.T) {
+	if os.Getenv("PACKAGE") == "" {
+		testutil.NotApplicable(t, "belongs to make test-installed")
+	}
+
+	orchd := buildRelease(t, seventhRelease)
+	runParallel(t)
+	scripts := t.TempDir()
+	const extract = `git archive "$0":deploy/package | tar -x -C "$1"`
+	if err := runBuild("../../..", "sh", "-c", extract, seventhRelease, scripts); err != nil {
+		t.Fatal(err)
+	}
+
+	for _, file := range []string{os.Getenv("PACKAGE"), findRPM(t)} {
+		runIsolated(t, "testdata/old_package.sh", file, orchd, scripts)
+	}
+}
+
+// findRPM returns the .rpm next to the .deb in $PACKAGE, if this machine can install it.
+func findRPM(t *testing.T) string {
+	t.Helper()
 	arch := map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[runtime.GOARCH]
 	files, err := filepath.Glob(filepath.Join(filepath.Dir(os.Getenv("PACKAGE")), "orch-*."+arch+".rpm"))
 	if err != nil || len(files) != 1 {
@@ -168,9 +193,14 @@ func TestInstalledByRPM(t *testing.T) {
 	if _, err := exec.LookPath("rpm"); err != nil || os.Getuid() != 0 {
 		testutil.Missing(t, "needs root and rpm (apt-get install rpm)")
 	}
-	cmd := exec.CommandContext(t.Context(), "unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc", "sh",
-		"testdata/rpm.sh", t.TempDir(), files[0])
-	out, err := cmd.CombinedOutput()
+	return files[0]
+}
+
+// runIsolated runs a script in its own namespaces, with an empty directory as its first argument.
+func runIsolated(t *testing.T, script string, args ...string) {
+	t.Helper()
+	unshare := []string{"--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", script, t.TempDir()}
+	out, err := exec.CommandContext(t.Context(), "unshare", append(unshare, args...)...).CombinedOutput()
 	t.Logf("%s", out)
 	if err != nil {
 		t.Error(err)

@@ -141,18 +141,14 @@ func TestStagingCannotCallProduction(t *testing.T) {
 	c.awaitSuccess("", "exec", "staging-web", "--", "/caller", "reset", cacheAddr+":8000")
 }
 
-// No call between the projects of the third release fails in the upgrade, and isolating one names
-// the calls that it would cut.
+// No call between the projects of the third release fails in rolling upgrades to 1.0.0 and then to this code, and
+// isolating one names the calls that it would cut.
 func TestUpgradeKeepsCallsBetweenProjects(t *testing.T) {
-	orchd := buildRelease(t, thirdRelease)
+	useThirdRelease, firstNumbered := useRelease(t, thirdRelease), buildRelease(t, lastRelease)
 	runParallelIdle(t)
 	c := startCallerCluster(t, 2, func(n *testcluster.Node) {
-		manager, err := testutil.NewFakeSystemd(testutil.TempDir(t))
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(manager.Close)
-		n.Binary, n.Manager = orchd, manager
+		useFakeSystemd(t, n)
+		useThirdRelease(n)
 	})
 	c.applyCallers("shop", "name: db, command: [serve, shop]", "name: web, command: [serve, shop, 'db:8000']")
 	c.applyCallers("blog", "name: posts, command: [serve, blog, 'db:8000']")
@@ -167,10 +163,12 @@ func TestUpgradeKeepsCallsBetweenProjects(t *testing.T) {
 	}
 	posts := c.firstContainer("posts")
 
-	for _, n := range c.Nodes {
-		n.Binary = ""
-		c.must(n.Reload())
-		c.must(n.WaitForPredecessors(stepContext(t, c.ctx, time.Minute)))
+	for _, orchd := range []string{firstNumbered, ""} {
+		for _, n := range c.Nodes {
+			n.Binary, n.Orchctl = orchd, ""
+			c.must(n.Reload())
+			c.must(n.WaitForPredecessors(stepContext(t, c.ctx, time.Minute)))
+		}
 	}
 	c.expectRejected("state level 18", "project", "isolate", "shop")
 	c.awaitSuccess("upgrade finished", "upgrade", "--finish")

@@ -74,14 +74,6 @@ func (c *cluster) writeRaftSnapshot(n *testcluster.Node, encoded []byte) {
 	c.must(sink.Close())
 }
 
-// upgradeFromSnapshot is upgradeNode, but the node continues from the state that its old release has computed and
-// encoded, and does not replay the log.
-func (c *cluster) upgradeFromSnapshot(n *testcluster.Node) {
-	c.t.Helper()
-	c.writeRaftSnapshot(n, c.encodedState(n))
-	c.upgradeNode(n)
-}
-
 // flipStateBit restarts a node with one wrong bit in its state, under valid checksums, and begins a comparison.
 func (c *cluster) flipStateBit(n *testcluster.Node) {
 	c.t.Helper()

@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"orch/fsm"
-	"orch/scripts/testkit/testcluster"
 )
 
 // upgradedProject has what level 18 converts differently for a new service: checks that orch
@@ -35,17 +34,19 @@ volumes: {data: }
 // releasedProject is upgradedProject, deployed to two nodes by the programs of a release.
 type releasedProject struct {
 	*cluster
-	orchctl, file string
-	applyArgs     []string
-	before        map[string]string // its containers
+	orchctl   string // of the oldest release that the nodes support
+	file      string
+	applyArgs []string
+	before    map[string]string // its containers
 }
 
 func deployWithRelease(t *testing.T, release string) *releasedProject {
 	t.Helper()
-	orchd, orchctl := buildRelease(t, release), buildReleasedProgram(t, release, "orchctl")
+	configure, orchctl := useRelease(t, release), buildReleasedProgram(t, release, "orchctl")
+	buildReleasedProgram(t, lastRelease, "orchctl")
 	runParallelIdle(t)
 	image := testdataImage(t, "owner")
-	c, _ := startClusterWith(t, 2, "", func(n *testcluster.Node) { n.Binary, n.ExtraArgs = orchd, []string{"--registries=off"} })
+	c, _ := startClusterWith(t, 2, "", configure)
 	p := &releasedProject{cluster: c, orchctl: orchctl}
 	var err error
 	p.file, err = c.WriteSpec("shop", strings.ReplaceAll(upgradedProject, "IMAGE", image))
@@ -65,10 +66,16 @@ func (p *releasedProject) applyAsReleased() {
 	}
 }
 
-// upgradeFirstNode leaves a new node and an old one, through which the file changes nothing.
-func (p *releasedProject) upgradeFirstNode() {
+// upgradeAll stops the nodes and starts them with this code, after which the file changes nothing.
+func (p *releasedProject) upgradeAll() {
 	p.t.Helper()
-	p.upgradeNode(p.Nodes[0])
+	p.upgradeStopped()
+	p.orchctl = buildReleasedProgram(p.t, lastRelease, "orchctl")
+	p.expectNoChange()
+}
+
+func (p *releasedProject) expectNoChange() {
+	p.t.Helper()
 	for _, n := range p.Nodes {
 		p.on(n).expectOutput("nothing changes", p.applyArgs...)
 	}
@@ -76,7 +83,6 @@ func (p *releasedProject) upgradeFirstNode() {
 
 func (p *releasedProject) finishUpgrade() {
 	p.t.Helper()
-	p.upgradeFromSnapshot(p.Nodes[1])
 	p.awaitSuccess("upgrade finished", "upgrade", "--finish")
 	p.expectEqualStates()
 }
@@ -92,7 +98,7 @@ func (p *releasedProject) checkSameContainers() {
 // orchctl applies the unchanged file through whichever node.
 func TestUpgradeKeepsComposeProject(t *testing.T) {
 	p := deployWithRelease(t, thirdRelease)
-	p.upgradeFirstNode()
+	p.upgradeAll()
 	suspended, err := p.WriteSpec("report", "name: report\nimage: IMAGE\nprivate: true\njobs: {a: {schedule: '@daily', command: [a], suspend: true}}\n")
 	p.must(err)
 	p.expectRejected("suspend needs state level 18", "apply", "--yes", "-f", suspended)
@@ -106,11 +112,9 @@ func TestUpgradeKeepsComposeProject(t *testing.T) {
 // The same holds for the fourth release, and its containers then survive a mistake in their checks.
 func TestUpgradeFromFourthRelease(t *testing.T) {
 	p := deployWithRelease(t, fourthRelease)
-	p.upgradeFirstNode()
-	for i, remedy := range []string{"upgrade", "version of orchd"} { // the new node, and the old one
-		p.on(p.Nodes[i]).expectRejected(remedy, "history", "-p", "shop")
-		p.on(p.Nodes[i]).expectRejected(remedy, "rollback", "-p", "shop", "--yes")
-	}
+	p.upgradeAll()
+	p.expectRejected("upgrade", "history", "-p", "shop")
+	p.expectRejected("upgrade", "rollback", "-p", "shop", "--yes")
 	p.finishUpgrade()
 	p.awaitSuccess(`"command": "upgrade"`, "history", "-p", "shop", "-o", "json")
 	p.expectOutput("nothing changes", p.applyArgs...)
@@ -128,42 +132,66 @@ func TestUpgradeFromFourthRelease(t *testing.T) {
 }
 
 func TestUpgradeFromFifthRelease(t *testing.T) {
-	testUpgradeWithHistory(t, fifthRelease, 19)
+	testUpgradeWithHistory(t, fifthRelease)
 }
 
 func TestUpgradeFromSixthRelease(t *testing.T) {
-	testUpgradeWithHistory(t, sixthRelease, 20)
+	testUpgradeWithHistory(t, sixthRelease)
 }
 
 func TestUpgradeFromSeventhRelease(t *testing.T) {
-	testUpgradeWithHistory(t, seventhRelease, 21)
+	testUpgradeWithHistory(t, seventhRelease)
 }
 
-func TestUpgradeFromLastRelease(t *testing.T) {
-	testUpgradeWithHistory(t, lastRelease, 22)
-}
-
-// Nodes of a release and of this code keep one history, and each can roll back what the other has deployed.
-func testUpgradeWithHistory(t *testing.T, release string, releasedLevel int) {
+// testUpgradeWithHistory checks that this code continues the history of a release, and rolls back to its deployment.
+func testUpgradeWithHistory(t *testing.T, release string) {
 	p := deployWithRelease(t, release)
-	p.upgradeFirstNode()
+	p.upgradeAll()
 	p.checkSameContainers()
 
+	p.deployAndRollBack()
+	p.finishUpgrade()
+	p.checkHistory()
+}
+
+// In a rolling upgrade, nodes of a release and of this code keep one history, and each can roll back what the other has
+// deployed.
+func TestUpgradeFromLastRelease(t *testing.T) {
+	const releasedLevel = 22
+	p := deployWithRelease(t, lastRelease)
+	newNode, oldNode := p.Nodes[0], p.Nodes[1]
+	p.upgradeNode(newNode)
+	p.expectNoChange()
+	p.checkSameContainers()
+
+	p.deployAndRollBack()
+	if releasedLevel < fsm.NewestLevel {
+		p.on(newNode).expectRejected("node "+oldNode.ID+" still runs orchd", "upgrade", "--finish")
+	}
+
+	p.upgradeFromSnapshot(oldNode)
+	p.finishUpgrade()
+	p.checkHistory()
+}
+
+// deployAndRollBack adds deployments through both nodes, and with both releases of orchctl.
+func (p *releasedProject) deployAndRollBack() {
+	p.t.Helper()
 	file, err := os.ReadFile(p.file)
 	p.must(err)
 	changed := strings.Replace(string(file), "command: [idle]", "command: [idle]\n    environment: {VERSION: two}", 1)
 	p.must(os.WriteFile(p.file, []byte(changed), 0o600))
-	newNode, oldNode := p.Nodes[0], p.Nodes[1]
-	p.on(oldNode).expectOutput("service client", p.applyArgs...)
-	p.on(newNode).expectOutput("deployment 1", "rollback", "-p", "shop", "--yes", "--wait", "2m")
-	p.on(oldNode).expectOutput("rollback to 1", "history", "-p", "shop")
-	p.applyAsReleased()
-	p.on(oldNode).expectOutput("deployment 3", "rollback", "-p", "shop", "--to", "3", "--yes", "--wait", "2m")
 
-	if releasedLevel < fsm.NewestLevel {
-		p.on(newNode).expectRejected("node "+oldNode.ID+" still runs orchd", "upgrade", "--finish")
-	}
-	p.finishUpgrade()
+	first, second := p.Nodes[0], p.Nodes[1]
+	p.on(second).expectOutput("service client", p.applyArgs...)
+	p.on(first).expectOutput("deployment 1", "rollback", "-p", "shop", "--yes", "--wait", "2m")
+	p.on(second).expectOutput("rollback to 1", "history", "-p", "shop")
+	p.applyAsReleased()
+	p.on(second).expectOutput("deployment 3", "rollback", "-p", "shop", "--to", "3", "--yes", "--wait", "2m")
+}
+
+func (p *releasedProject) checkHistory() {
+	p.t.Helper()
 	for _, n := range p.Nodes {
 		p.on(n).expectOutput("rollback to 3", "history", "-p", "shop")
 	}

@@ -3,12 +3,15 @@ package e2e
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"orch/scripts/testkit/testcluster"
 )
@@ -25,106 +28,159 @@ const (
 	lastRelease    = "09212ff3"
 )
 
-// Nodes of the first release and this one share a log and send each other snapshots. New features
-// need `upgrade --finish`, which needs every node to be upgraded. After that, a node of the first
-// release exits with instructions.
-func TestUpgradeFromFirstRelease(t *testing.T) {
-	releasedBinary := buildRelease(t, firstRelease)
-	runParallelIdle(t)
-	ctx := stepContext(t, t.Context(), 5*time.Minute)
-	dir, err := os.MkdirTemp("", "e2e")
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := newCluster(t, ctx, testcluster.New(binariesFor(t), dir, 3))
-	cleanUpCluster(t, c)
-	old, first, late := c.Nodes[0], c.Nodes[1], c.Nodes[2]
-	old.Binary, late.Binary = releasedBinary, releasedBinary
-	for _, n := range c.Nodes {
-		if err := n.Start(ctx); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if _, err := old.Ctl(ctx, "init"); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := first.Join(ctx, old); err != nil {
-		t.Fatal(err)
-	}
-	oldSpec := strings.Replace(actsSpec(2, 4), fastRollout, "", 1) // only keys that the first release knows
-	c.on(first).applyFile("acts", oldSpec)
-	for _, n := range c.Nodes[:2] {
-		if _, err := n.WaitHealthy(stepContext(t, ctx, 30*time.Second), 2); err != nil {
-			t.Fatal(err)
-		}
+// useRelease builds a release, and returns a function that makes a node run it. Call it before runParallel.
+func useRelease(t *testing.T, release string) func(*testcluster.Node) {
+	t.Helper()
+	orchd, orchctl := buildRelease(t, release), ""
+	if isOldRelease(release) {
+		orchctl = buildReleasedProgram(t, release, "orchctl")
 	}
 
-	rejoinFromSnapshot(t, ctx, first, old)
-	rejoinFromSnapshot(t, ctx, old, first)
-	for _, n := range c.Nodes[:2] {
-		if _, err := n.Ctl(ctx, "scale", "acts", "3"); err != nil {
-			t.Error(err)
+	return func(n *testcluster.Node) {
+		n.Binary, n.Orchctl = orchd, orchctl
+		if release != firstRelease { // it never queries registries, and has no flag for that
+			n.ExtraArgs = append(n.ExtraArgs, "--registries=off")
 		}
-		if _, err := n.WaitHealthy(stepContext(t, ctx, 60*time.Second), 3); err != nil {
-			t.Fatal(err)
-		}
+	}
+}
+
+// isOldRelease reports whether a release is before 1.0.0, so that this code supports neither its nodes nor its orchctl.
+func isOldRelease(release string) bool {
+	return slices.Contains([]string{
+		firstRelease, secondRelease, thirdRelease, fourthRelease, fifthRelease, sixthRelease, seventhRelease,
+	}, release)
+}
+
+// startUpgraded starts a stopped node with this code.
+func (c *cluster) startUpgraded(n *testcluster.Node) {
+	c.t.Helper()
+	n.Binary, n.Orchctl = "", ""
+	c.must(n.Start(c.ctx))
+}
+
+// upgradeNode is one step of a rolling upgrade.
+func (c *cluster) upgradeNode(n *testcluster.Node) {
+	c.t.Helper()
+	c.must(n.Stop(time.Minute))
+	c.startUpgraded(n)
+	c.awaitQuorum()
+}
+
+// upgradeFromSnapshot is upgradeNode, but the node continues from the state that its old release has computed and
+// encoded, and does not replay the log.
+func (c *cluster) upgradeFromSnapshot(n *testcluster.Node) {
+	c.t.Helper()
+	c.writeRaftSnapshot(n, c.encodedState(n))
+	c.upgradeNode(n)
+}
+
+// upgradeStopped stops all running nodes, and then starts them with this code. The first replays its log, and the
+// second continues from the state that its old release has encoded.
+func (c *cluster) upgradeStopped() {
+	c.t.Helper()
+	nodes := c.others()
+	if len(nodes) > 1 {
+		c.writeRaftSnapshot(nodes[1], c.encodedState(nodes[1]))
+	}
+
+	var stopping errgroup.Group
+	for _, n := range nodes {
+		stopping.Go(func() error { return n.Stop(time.Minute) })
+	}
+	c.must(stopping.Wait())
+
+	for _, n := range nodes {
+		c.startUpgraded(n)
+	}
+	c.awaitQuorum()
+}
+
+func (c *cluster) awaitQuorum() {
+	c.t.Helper()
+	for _, n := range c.others() {
+		c.await(n.ID+" has a quorum", func() error {
+			status, err := n.Status(c.ctx)
+			if err == nil && !status.Quorum {
+				return errors.New("it has none")
+			}
+			return err
+		})
+	}
+}
+
+// A cluster of the first release is stopped and upgraded while one member is dead. New features need
+// `upgrade --finish`, which waits until that member is removed. After that, a node of the first release exits with
+// instructions.
+func TestUpgradeFromFirstRelease(t *testing.T) {
+	useFirstRelease := useRelease(t, firstRelease)
+	runParallelIdle(t)
+	oldSpec := strings.Replace(actsSpec(2, 4), fastRollout, "", 1) // only keys that the first release knows
+	c, ctx := startClusterWith(t, 3, oldSpec, useFirstRelease)
+	c.waitTime = time.Minute
+	first, second, dead := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	c.awaitHealthy("acts", 2)
+	waitForRoles(t, ctx, first, map[string]string{first.ID: "leader", second.ID: "voter", dead.ID: "voter"})
+
+	dead.Kill()
+	c.must(dead.Purge())
+	c.upgradeStopped()
+	for i, n := range c.others() {
+		c.on(n).awaitSuccess("", "scale", "acts", strconv.Itoa(3+i))
+		c.on(n).awaitHealthy("acts", 3+i, first, second)
 	}
 
 	newSpec := oldSpec + "health: {host: acts.example}\n"
 	path, err := c.WriteSpec("newer", newSpec)
-	if err != nil {
-		t.Fatal(err)
+	c.must(err)
+	c.expectRejected("health.host needs state level 2", "apply", "--yes", "-f", path)
+	c.expectRejected("orchctl node rm "+dead.ID, "upgrade", "--finish")
+
+	// A member that returns with its old release holds up the upgrade, but keeps no node from starting.
+	c.must(dead.Start(ctx))
+	c.must(second.Stop(time.Minute))
+	c.must(second.Start(ctx))
+	c.awaitOutput("The upgrade is waiting: node "+dead.ID+" still runs orchd", "status")
+	c.awaitOutput("node "+dead.ID+" still runs orchd", "upgrade", "--finish")
+	dead.Kill()
+	c.must(dead.Purge())
+	c.awaitSuccess("", "node", "rm", dead.ID, "--yes")
+
+	rejoinFromSnapshot(t, ctx, first, second) // the snapshot has level 1
+	c.awaitSuccess("upgrade finished", "upgrade", "--finish")
+	c.applyFile("newer", newSpec)
+
+	c.expectFirstReleaseExits(first, useFirstRelease)
+	c.must(os.Rename(filepath.Join(dead.Dir, "data"), filepath.Join(dead.Dir, "data-lost")))
+	c.must(dead.Start(ctx))
+	const remedy = "install the release that the other nodes run"
+	if out, err := dead.Join(ctx, second); err == nil || !strings.Contains(out, remedy) {
+		t.Errorf("a node of the first release joined: %v, %s", err, out)
 	}
-	c.on(first).expectRejected("health.host needs state level 2", "apply", "--yes", "-f", path)
-	c.on(first).expectRejected("node "+old.ID+" still runs orchd", "upgrade", "--finish")
-	c.on(old).expectRejected("this node runs an older release", "upgrade", "--finish")
-	if out, err := first.Ctl(ctx, "status"); err != nil || !strings.Contains(out, "The upgrade is waiting: node "+old.ID+" still runs orchd") {
-		t.Errorf("status does not report what the upgrade waits for: %v\n%s", err, out)
+	dead.Kill()
+
+	c.startUpgraded(first)
+	waitForRoles(t, ctx, first, map[string]string{first.ID: "leader", second.ID: "leader"})
+	c.expectEqualStates()
+}
+
+// expectFirstReleaseExits downgrades a node after the upgrade is finished.
+func (c *cluster) expectFirstReleaseExits(n *testcluster.Node, useFirstRelease func(*testcluster.Node)) {
+	c.t.Helper()
+	c.must(n.Stop(time.Minute))
+	useFirstRelease(n)
+	if err := n.Start(c.ctx); !errors.Is(err, testcluster.ErrExited) {
+		c.must(err)
 	}
 
-	if err := old.Stop(20 * time.Second); err != nil {
-		t.Fatal(err)
-	}
-	old.Binary = ""
-	if err := old.Start(ctx); err != nil {
-		t.Fatal(err)
-	}
-	err = testcluster.Poll(stepContext(t, ctx, 30*time.Second), 100*time.Millisecond, func() error {
-		_, err := old.Ctl(ctx, "upgrade", "--finish")
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.on(old).applyFile("newer", newSpec)
-
-	// Downgrade to the first release after the upgrade is finished.
-	if err := old.Stop(20 * time.Second); err != nil {
-		t.Fatal(err)
-	}
-	old.Binary = releasedBinary
-	if err := old.Start(ctx); err != nil && !errors.Is(err, testcluster.ErrExited) {
-		t.Fatal(err)
-	}
-	err = testcluster.Poll(stepContext(t, ctx, 20*time.Second), 50*time.Millisecond, func() error {
-		if old.Running() {
-			return fmt.Errorf("%s is still running", old.ID)
+	c.await(n.ID+" exits", func() error {
+		if n.Running() {
+			return errors.New("it is still running")
 		}
 		return nil
 	})
-	if log := old.Log(5); err != nil || !strings.Contains(log, "upgrade this node") {
-		t.Errorf("%v; end of the log: %s", err, log)
+	if log := n.Log(5); !strings.Contains(log, "upgrade this node") {
+		c.t.Errorf("the log ends without instructions: %s", log)
 	}
-	if out, err := late.Join(ctx, first); err == nil || !strings.Contains(out, "install the release that the other nodes run") {
-		t.Errorf("a node of the first release joined: %v, %s", err, out)
-	}
-	old.Binary = ""
-	if err := old.Start(ctx); err != nil {
-		t.Fatal(err)
-	}
-	waitForRoles(t, ctx, old, map[string]string{old.ID: "leader", first.ID: "leader"})
-	_, err = testcluster.CompareStates(ctx, old.Member(), first.Member())
-	c.must(err)
 }
 
 // rejoinFromSnapshot wipes a node and joins it to the other one. That one can only send a snapshot,

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -28,27 +29,27 @@ type upgradeScenario struct {
 // 1, "deleted" has left only its data, "plain" has no scale settings, and "acts" is
 // deploy/acts.yaml with data on both nodes.
 func TestUpgradeAdoptsVolumes(t *testing.T) {
-	built := map[string]string{firstRelease: buildRelease(t, firstRelease),
-		secondRelease: buildRelease(t, secondRelease)}
+	releases := map[string]func(*testcluster.Node){
+		firstRelease: useRelease(t, firstRelease), secondRelease: useRelease(t, secondRelease),
+	}
 	t.Parallel()
-	// The first release never queries registries and has no flag for that.
-	for release, flags := range map[string][]string{firstRelease: nil, secondRelease: {"--registries=off"}} {
+	for release, configure := range releases {
 		t.Run(release, func(t *testing.T) {
 			runParallelIdle(t)
-			c, _ := startClusterWith(t, 2, "", func(n *testcluster.Node) { n.Binary, n.ExtraArgs = built[release], flags })
+			c, _ := startClusterWith(t, 2, "", configure)
 			s := &upgradeScenario{cluster: c, files: map[string]string{}, dataOn: map[string][]string{}}
 			s.deployOnRelease()
 			before := s.describeContainers(4)
 
-			s.upgradeNode(c.Nodes[0])
+			s.upgradeStopped()
+			s.writeActsSpec()
 			cache, err := c.WriteSpec("cache", "name: cache\nimage: IMAGE\nroutes: [/cache]\nport_base: 8500\nvolumes: [{name: cache, target: /data, scope: node}]\n")
 			s.must(err)
-			for _, n := range c.Nodes { // a new one and an old one
+			for _, n := range c.Nodes {
 				s.on(n).expectOutput("scope is ignored", "apply", "--dry-run", "-f", cache)
 				s.on(n).expectOutput("scope is ignored", "apply", "--yes", "-f", s.files["acts"])
 				s.on(n).expectOutput("rollout.max_errors is ignored", "apply", "--dry-run", "-f", s.files["acts"])
 			}
-			s.upgradeFromSnapshot(c.Nodes[1])
 			s.awaitSuccess("upgrade finished", "upgrade", "--finish")
 			s.expectEqualStates()
 
@@ -75,16 +76,29 @@ func TestUpgradeAdoptsVolumes(t *testing.T) {
 	}
 }
 
-// deployOnRelease starts the services, leaves a file in each of their directories, and deletes one.
-func (s *upgradeScenario) deployOnRelease() {
+// writeActsSpec writes deploy/acts.yaml without some of its lines.
+func (s *upgradeScenario) writeActsSpec(omitKeys ...string) {
 	s.t.Helper()
 	shipped, err := os.ReadFile("../../../deploy/acts.yaml")
 	s.must(err)
+
 	// A busy machine must not cause a restart.
-	specs := map[string]string{"acts": strings.NewReplacer("acts:latest", "IMAGE", "min: 1\n", "min: 2\n",
-		"failures: 1\n", "failures: 10\n", "healthy_within: 30s", "healthy_within: 5m").Replace(string(shipped))}
+	spec := strings.NewReplacer("acts:latest", "IMAGE", "min: 1\n", "min: 2\n",
+		"failures: 1\n", "failures: 10\n", "healthy_within: 30s", "healthy_within: 5m").Replace(string(shipped))
+	for _, key := range omitKeys {
+		spec = regexp.MustCompile(`(?m)^ *`+key+`:.*\n`).ReplaceAllString(spec, "")
+	}
+
+	s.files["acts"], err = s.WriteSpec("acts", spec)
+	s.must(err)
+}
+
+// deployOnRelease starts the services, leaves a file in each of their directories, and deletes one.
+func (s *upgradeScenario) deployOnRelease() {
+	s.t.Helper()
+	s.writeActsSpec("scope", "max_errors") // the releases do not know these keys
 	for i, service := range []struct{ name, scale string }{{"single", "scale: {max: 1}"}, {"deleted", "scale: {max: 1}"}, {"plain", ""}} {
-		specs[service.name] = fmt.Sprintf(`name: %s
+		spec := fmt.Sprintf(`name: %s
 image: IMAGE
 user: "10001:10001"
 routes: [/%[1]s]
@@ -95,10 +109,11 @@ health: {failures: 10}
 rollout: {healthy_within: 5m}
 %[3]s
 `, service.name, 8100+100*i, service.scale)
-	}
-	for _, name := range slices.Sorted(maps.Keys(specs)) {
-		s.files[name], err = s.WriteSpec(name, specs[name])
+		path, err := s.WriteSpec(service.name, spec)
 		s.must(err)
+		s.files[service.name] = path
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.files)) {
 		s.expectOutput("service "+name+" applied", "apply", "--yes", "-f", s.files[name])
 	}
 	rows, err := s.via.WaitHealthy(stepContext(s.t, s.ctx, time.Minute), 5)
@@ -127,23 +142,6 @@ func (s *upgradeScenario) checkDataUntouched() {
 				s.t.Errorf("the file in volume %s on %s has %q, %v; want %q", volume, node, got, err, node)
 			}
 		}
-	}
-}
-
-func (c *cluster) upgradeNode(n *testcluster.Node) {
-	c.t.Helper()
-	c.must(n.Stop(time.Minute))
-	n.Binary, n.ExtraArgs = "", nil
-	c.must(n.Start(c.ctx))
-	for _, n := range c.Nodes {
-		ctx := stepContext(c.t, c.ctx, 30*time.Second)
-		c.must(testcluster.Poll(ctx, 50*time.Millisecond, func() error {
-			status, err := n.Status(ctx)
-			if err == nil && !status.Quorum {
-				err = fmt.Errorf("%s has no quorum", n.ID)
-			}
-			return err
-		}))
 	}
 }
 

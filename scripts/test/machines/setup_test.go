@@ -43,6 +43,7 @@ func TestSetup(t *testing.T) {
 	s.captureTraffic()
 	s.serveHTTPS()
 	s.addFourthMachine()
+	s.upgradeOldRelease()
 	s.upgrade()
 	s.failOver()
 }
@@ -151,6 +152,29 @@ func (s setupLab) addFourthMachine() {
 	s.run("client", "scp /dist/*.deb n4:/orch.deb; ssh n4 'dpkg --purge orch && dpkg -i /orch.deb'")
 	s.run("n4", "rm -f /etc/default/orchd")
 	s.run("client", "orchctl setup root@n4 root@n1", "has 4 nodes", "encrypted with WireGuard", "--profile cloud")
+}
+
+// upgradeOldRelease follows the steps for a release before 1.0.0, which is this one with a 0 as its first digit.
+func (s setupLab) upgradeOldRelease() {
+	const setup = "orchctl setup root@n1 admin@n2 root@n3 root@n4"
+	nodes := []string{"n1", "n2", "n3", "n4"}
+	s.run("client", `new=$(dpkg-deb -f /dist/*.deb Version); old=0${new:1}; dpkg-deb -R /dist/*.deb /old-tree
+		perl -0777 -pi -e "s/\Q$new\E/$old/g" /old-tree/DEBIAN/control /old-tree/usr/bin/orchd
+		dpkg-deb -Znone -b /old-tree /old.deb
+		for node in n1 n3 n4; do scp /old.deb $node:/tmp; done; scp /old.deb admin@n2:/tmp; scp /dist/*.deb n1:/tmp/new.deb`)
+	for _, node := range nodes {
+		s.run(node, "dpkg -i /tmp/old.deb")
+	}
+
+	s.run("client", "! "+setup, "nothing was changed", "root@n1: orchd 0.", "root@n4: orchd 0.")
+	s.run("n1", `pid=$(systemctl show --value -p MainPID orchd); if dpkg -i /tmp/new.deb; then exit 1; fi
+		[ "$(systemctl show --value -p MainPID orchd)" = "$pid" ]`, "nothing was installed: orchd 0.")
+
+	for _, node := range nodes {
+		s.run(node, "systemctl stop orchd.socket orchaws orchd; ! curl -fsS http://127.0.0.1/-/alive")
+	}
+	s.run("client", setup, "has 4 nodes", "encrypted with WireGuard")
+	s.run("client", "curl -fsSk --retry 30 --retry-all-errors -o /dev/null --connect-to ::n3: https://shop.example/")
 }
 
 func (s setupLab) upgrade() {

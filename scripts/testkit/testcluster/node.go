@@ -27,6 +27,8 @@ type Node struct {
 	ID, IP, Dir, Socket string
 	// Binary is the path of another release's orchd, or empty for the one that was built.
 	Binary string
+	// Orchctl is the path of another release's orchctl, or empty for the one that was built.
+	Orchctl string
 	// ExtraArgs are additional orchd flags.
 	ExtraArgs []string
 	// Engine is the node's own engine, or nil for the machine's.
@@ -259,9 +261,13 @@ func (n *Node) Log(lines int) string {
 	return strings.Join(all[max(0, len(all)-lines):], "\n")
 }
 
+func (n *Node) orchctl() string {
+	return cmp.Or(n.Orchctl, filepath.Join(n.cluster.Binaries.Dir, "orchctl"))
+}
+
 // Ctl runs orchctl against this node and returns what it printed.
 func (n *Node) Ctl(ctx context.Context, args ...string) (string, error) {
-	cmd := exec.CommandContext(ctx, filepath.Join(n.cluster.Binaries.Dir, "orchctl"), append([]string{"--addr", n.Socket}, args...)...)
+	cmd := exec.CommandContext(ctx, n.orchctl(), append([]string{"--addr", n.Socket}, args...)...)
 	cmd.Dir = n.WorkDir
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -281,7 +287,7 @@ func (n *Node) Join(ctx context.Context, via *Node) (string, error) {
 
 // JoinWithToken is like Join, but uses the given token.
 func (n *Node) JoinWithToken(ctx context.Context, via *Node, token string) (string, error) {
-	cmd := exec.CommandContext(ctx, filepath.Join(n.cluster.Binaries.Dir, "orchctl"), "--addr", n.Socket, "join", via.IP+":7480")
+	cmd := exec.CommandContext(ctx, n.orchctl(), "--addr", n.Socket, "join", via.IP+":7480")
 	cmd.Stdin = strings.NewReader(token)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
