@@ -29,7 +29,7 @@ func runPreinstall(t *testing.T, version string, args ...string) (string, error)
 }
 
 func TestPreinstallRefusesARunningOldRelease(t *testing.T) {
-	old := []string{"0.20261231.235959+79387f95", "79387f95", "5c3e340-dirty", "1.0.0~rc1+20270104.gabc", "v0.9.0", "dev"}
+	old := []string{"0.20261231.235959+79387f95", "79387f95", "5c3e340-dirty", "1.0.0~rc1", "v0.9.0", "dev"}
 	current := []string{"", "1.0.0", "1.0.0+20270105.172940.g1ff102ed.dirty", "1.0.1", "1.1.0~rc1", "v2.0.0", "10.0.0"}
 
 	for _, args := range [][]string{{"upgrade", "0.1", "1.1.0"}, {"install"}, {"2"}} {

@@ -161,7 +161,8 @@ func (s setupLab) upgradeOldRelease() {
 	s.run("client", `new=$(dpkg-deb -f /dist/*.deb Version); old=0${new:1}; dpkg-deb -R /dist/*.deb /old-tree
 		perl -0777 -pi -e "s/\Q$new\E/$old/g" /old-tree/DEBIAN/control /old-tree/usr/bin/orchd
 		dpkg-deb -Znone -b /old-tree /old.deb
-		for node in n1 n3 n4; do scp /old.deb $node:/tmp; done; scp /old.deb admin@n2:/tmp; scp /dist/*.deb n1:/tmp/new.deb`)
+		for node in n1 n3 n4; do scp /old.deb $node:/tmp; done; scp /old.deb admin@n2:/tmp
+		scp /dist/*.deb n1:/tmp/new.deb`)
 	for _, node := range nodes {
 		s.run(node, "dpkg -i /tmp/old.deb")
 	}

@@ -76,7 +76,7 @@ grep -qsx orchd $ROOT/started && echo '{"cluster_id": "ours", "nodes": [{"id": "
 		"enabled-units": "orchd.socket",
 	})
 	problems := s.problems()
-	for _, want := range []string{"orchd " + oldVersion + " is running", "of 1.0.0 first", "'sudo systemctl stop orchd.socket"} {
+	for _, want := range []string{oldVersion + " is running", "of 1.0.0 first", "'sudo systemctl stop orchd.socket"} {
 		if !strings.Contains(problems, want) {
 			t.Errorf("problems = %q, want %q", problems, want)
 		}
@@ -87,7 +87,8 @@ grep -qsx orchd $ROOT/started && echo '{"cluster_id": "ours", "nodes": [{"id": "
 	s.must(err)
 	s.must(r.upgradeStopped(t.Context(), membersToStart(r.machines)))
 
-	if installed, started := s.read("installed"), s.read("started"); installed != "orch" || started != "orchd.socket\norchd" {
+	installed, started := s.read("installed"), s.read("started")
+	if installed != "orch" || started != "orchd.socket\norchd" {
 		t.Errorf("installed %q and started %q, want orch, and the socket before orchd", installed, started)
 	}
 }

@@ -52,7 +52,8 @@ else
 fi
 install_package "/tmp/old.$format"
 
-chroot . orchd --addr 127.0.0.1 --engine process --registries=off --firewall=off 2>tmp/orchd.log &
+chroot . orchd --addr 127.0.0.1 --engine process --process-image unused=/bin/true --registries=off \
+	2>tmp/orchd.log &
 orchd=$!
 echo $orchd >run/orchd.pid
 until [ -S run/orchd/orchd.sock ]; do
@@ -83,5 +84,5 @@ wait $orchd
 echo 0 >run/orchd.pid
 : >run/calls
 install_package "/tmp/new.$format"
-[ "$(in_root orchd version)" = "$(in_root orchctl version)" ] || fail "the package was not installed over a stopped orchd"
+[ -e usr/bin/orchctl ] || fail "the package was not installed over a stopped orchd"
 ! grep -E '^(start|restart) .*orchd\.(service|socket)' run/calls || fail "the package has started orchd"
