@@ -23,15 +23,23 @@ var (
 type Attachment struct {
 	Database string `json:"database"`
 	Driver   string `json:"driver,omitempty"`
-	// RestoreHint is the client's text, which only nodes of level 19 advise. Use RestoreCommand.
+	// RestoreHint is the client's text, which only nodes of level 19 advise. Use fsm.DatabaseRestoreCommand.
 	RestoreHint string `json:"restore_hint"`
 	// ScopedBy is the user who attached it, if that was a scoped one, who may have no access to the database.
 	ScopedBy string `json:"scoped_by,omitempty" level:"20"`
 }
 
-// RestoreCommand returns the command that returns the database to an RFC 3339 time.
-func (a Attachment) RestoreCommand(at string) string {
+// DatabaseRestoreCommand returns the command that returns the database to an RFC 3339 time.
+func DatabaseRestoreCommand(a Attachment, at string) string {
 	return "orchctl postgres restore --database " + CommandArgument(a.Database, "NAME") + " --at " + at
+}
+
+// CheckAttachment refuses an invalid attachment with ErrOutOfRange.
+func CheckAttachment(a Attachment) error {
+	if err := a.Validate(); err != nil {
+		return fmt.Errorf("%w: %w", ErrOutOfRange, err)
+	}
+	return nil
 }
 
 // Validate accepts the zero value, which is no attachment.
@@ -40,12 +48,12 @@ func (a Attachment) Validate() error {
 	switch {
 	case a == Attachment{}:
 	case !attachmentNameRE.MatchString(a.Database):
-		return fmt.Errorf("%w: attachment.database %.80q: %s", ErrOutOfRange, a.Database, wantName)
+		return fmt.Errorf("attachment.database %.80q: %s", a.Database, wantName)
 	case a.Driver != "" && !attachmentNameRE.MatchString(a.Driver):
-		return fmt.Errorf("%w: attachment.driver %.80q: %s", ErrOutOfRange, a.Driver, wantName)
+		return fmt.Errorf("attachment.driver %.80q: %s", a.Driver, wantName)
 	case !restoreHintRE.MatchString(a.RestoreHint):
-		return fmt.Errorf("%w: attachment.restore_hint %.80q: expected a short orchctl command with %s, "+
-			"and no other special characters", ErrOutOfRange, a.RestoreHint, RestoreTimePlaceholder)
+		return fmt.Errorf("attachment.restore_hint %.80q: expected a short orchctl command with %s, "+
+			"and no other special characters", a.RestoreHint, RestoreTimePlaceholder)
 	}
 	return nil
 }

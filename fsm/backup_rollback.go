@@ -133,11 +133,14 @@ func sealedSecretName(name string) string {
 // must. The quiesce of the current spec wins. Unless all can be restored automatically, none is.
 func (s *Spec) alignBackups(current Spec) {
 	copied := func(v Volume) bool { return v.Backup != nil && v.Backup.Method() != StandbyDump }
-	stored := filter(s.Volumes, func(v Volume) bool { return !v.perNode() })
+	stored := slices.DeleteFunc(slices.Clone(s.Volumes), Volume.perNode)
 	restorable := !slices.ContainsFunc(stored, func(v Volume) bool {
 		return !v.restores() || !copied(v) || v.RestoreDelay() != stored[0].RestoreDelay()
 	})
-	copies := filter(slices.Concat(current.Volumes, s.Volumes), func(v Volume) bool { _, mounted := s.Volume(v.Name); return mounted && copied(v) })
+	copies := slices.DeleteFunc(slices.Concat(current.Volumes, s.Volumes), func(v Volume) bool {
+		_, mounted := s.Volume(v.Name)
+		return !mounted || !copied(v)
+	})
 	for i, v := range s.Volumes {
 		if v.restores() && !restorable {
 			s.Volumes[i].IfLost, s.Volumes[i].RestoreAfter = "", 0

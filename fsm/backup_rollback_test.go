@@ -64,13 +64,13 @@ func TestRollbackKeepsTheCurrentBackup(t *testing.T) {
 			specs = append(specs, databaseSpec(volumes...))
 		}
 		for _, automatic := range []bool{false, true} {
-			if got, want := afterRollback(t, ProjectLevel, automatic, specs...), databaseSpec(c.want...); !sameSpec(got, want) {
+			if got, want := afterRollback(t, ProjectLevel, automatic, specs...), databaseSpec(c.want...); !SameSpec(got, want) {
 				t.Errorf("%s: volumes = %+v, want %+v", name, got.Volumes, want.Volumes)
 			}
 		}
 	}
 	first := databaseSpec(keeping("a", "1"))
-	if got := afterRollback(t, ProjectLevel-1, false, first, databaseSpec(keeping("a", "50"))); !sameSpec(got, first) {
+	if got := afterRollback(t, ProjectLevel-1, false, first, databaseSpec(keeping("a", "50"))); !SameSpec(got, first) {
 		t.Errorf("below level 18, keep = %s, want the released result 1", got.Volumes[0].Backup.Keep)
 	}
 }

@@ -17,6 +17,10 @@ const (
 	maxRestoreAfter = 7 * 24 * time.Hour
 )
 
+// maxRestoreHint limits Backup.RestoreHint, in bytes: one line of a terminal.
+const maxRestoreHint = 200
+
+// restores reports whether the volume continues from its standby copy when its node is lost.
 func (v Volume) restores() bool { return v.IfLost == IfLostRestore }
 
 // checkBackups validates backup, if_lost: restore and restore_after.
@@ -78,8 +82,8 @@ func (b Backup) check(key string, check func(ok bool, key string, value any, wan
 	check(b.Quiesce == "" || len(b.Dump) == 0, key+".quiesce", "", "a dump runs while the service does: remove quiesce, or dump")
 	check(len(b.Dump) == 0 || b.Dump[0] != "", key+".dump", `""`, "a command such as [pg_dumpall]")
 	check(b.RestoreHint == "" || len(b.Dump) > 0, key+".restore_hint", "", "applies only to a dump: add dump, or remove restore_hint")
-	check(len(b.RestoreHint) <= MaxReason && !strings.ContainsFunc(b.RestoreHint, unicode.IsControl), key+".restore_hint", fmt.Sprintf("%.80q", b.RestoreHint),
-		fmt.Sprintf("one line of at most %d bytes", MaxReason))
+	check(len(b.RestoreHint) <= maxRestoreHint && !strings.ContainsFunc(b.RestoreHint, unicode.IsControl), key+".restore_hint", fmt.Sprintf("%.80q", b.RestoreHint),
+		fmt.Sprintf("one line of at most %d bytes", maxRestoreHint))
 	check(b.hasValidReadBack(), key+".read_back", fmt.Sprintf("%.40q", b.ReadBack),
 		fmt.Sprintf(`a duration from %s to %s, or "off"`, minBackupInterval, FormatDuration(maxReadBack)))
 	check(len(b.Verify) == 0 || b.Verify[0] != "", key+".verify", `""`, "a command such as [test, -s, /data/app.db]")

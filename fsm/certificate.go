@@ -85,7 +85,7 @@ func (c Certificate) Due() int64 {
 func (s *State) serviceHosts() (names []string) {
 	for _, sv := range s.Services {
 		for _, host := range sv.Spec.Hosts {
-			if !sv.Removing && (!strings.HasPrefix(host, "*") || s.ordersWildcard(NormalHost(host))) && !numericRE.MatchString(host) {
+			if !sv.Removing && (!strings.HasPrefix(host, "*") || s.ordersWildcard(NormalHost(host))) && !EndsInNumber(host) {
 				names = append(names, NormalHost(host))
 			}
 		}

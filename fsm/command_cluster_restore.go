@@ -56,7 +56,7 @@ func (c RestoreProject) apply(d *draft) (any, error) {
 	if _, exists := d.Project(p.Name); exists {
 		return nil, nil
 	}
-	if !projectRE.MatchString(p.Name) || p.IsPreview() {
+	if !ValidProjectName(p.Name) || p.IsPreview() {
 		return nil, fmt.Errorf("%w: project %.80q cannot be restored", ErrOutOfRange, p.Name)
 	}
 

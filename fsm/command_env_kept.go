@@ -40,11 +40,11 @@ func (c SetEnv) setKept(d *draft, change ServiceEnv) (ReplacedEnv, error) {
 
 // prepareKeptEnv checks the names of a record, and adds an open project if there is none, as an apply would.
 func (d *draft) prepareKeptEnv(k KeptEnv) error {
-	if !projectRE.MatchString(k.Project) {
+	if !ValidProjectName(k.Project) {
 		return fmt.Errorf("%w: project %.80q: expected %s", ErrOutOfRange, k.Project, expectedProjectName)
 	}
 	for _, name := range []string{k.NameInFile, k.Service} {
-		if !nameRE.MatchString(name) {
+		if !ValidName(name) {
 			return fmt.Errorf("%w: service %.80q: expected a name of up to %d lower-case letters, digits and dashes",
 				ErrOutOfRange, name, maxNameLength)
 		}

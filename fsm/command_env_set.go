@@ -70,7 +70,7 @@ func (e ServiceEnv) variables(current map[string]SetVariable, by string, at int6
 	for name, value := range e.Values {
 		v := current[name]
 		attachment, attaches := e.Attachments[name]
-		if err := attachment.Validate(); err != nil {
+		if err := CheckAttachment(attachment); err != nil {
 			return nil, err
 		}
 		attachmentChanged := attaches && v.Attachment != attachment
@@ -114,7 +114,7 @@ func (c SetEnv) setInService(d *draft, change ServiceEnv) (ReplacedEnv, error) {
 		ImageID: last.ImageID, Fingerprint: last.Fingerprint, Digest: last.Digest, Restart: truncate(c.Request),
 		BeforeFrom: last.TaskID(), SkipsBefore: s.isPastBefore(), By: truncate(c.By), Why: truncate(c.Why)}
 	// A new build would run again, or replace the containers for nothing but an attachment.
-	if spec.RunOnce || s.Completed() || sameEnvSet(s.Spec, spec) {
+	if spec.RunOnce || s.Completed() || SameEnvSet(s.Spec, spec) {
 		r.Build = last.Build
 	}
 

@@ -67,7 +67,7 @@ func (s *State) checkPutPreview(c PutPreview) error {
 		return fmt.Errorf("%w: %q", ErrNoSuchProject, truncate(c.Parent))
 	case parent.IsPreview():
 		return fmt.Errorf("%w: %s is itself a preview: use -p %s", ErrProjectConflict, c.Parent, parent.Preview.Parent)
-	case !previewNameRE.MatchString(c.Name) || !projectRE.MatchString(name):
+	case !previewNameRE.MatchString(c.Name) || !ValidProjectName(name):
 		return fmt.Errorf("%w: invalid preview name %.80q: expected lower-case letters, digits and dashes, such as pr-12, and at most %d characters with the project's name",
 			ErrOutOfRange, c.Name, maxLabelLength)
 	case settings.Domain == "" && !c.Rehearsal:

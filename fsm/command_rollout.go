@@ -60,7 +60,7 @@ func (p PutService) newRevision(last Revision) Revision {
 		r.Digest = last.Digest
 	}
 	r.Marks = p.Marks
-	if sameSpec(last.Spec, p.Spec) {
+	if SameSpec(last.Spec, p.Spec) {
 		r.Marks = cmp.Or(p.Marks, last.Marks)
 	}
 	if last.Number == 0 || p.Restart != "" || !SameContainers(last.Spec, p.Spec) || last.Retagged(p.Spec, p.image()) {
@@ -373,9 +373,9 @@ func (d *draft) handleRowStopped(r *Container) {
 	d.addEvent("renewed", r.Service, r.Number, r.Node, fmt.Sprintf("port %d generation %d: %s", r.Port, r.Generation, r.Reason))
 }
 
-// sameSpec compares specs as a snapshot stores them, so an empty list equals a nil one. Otherwise a
+// SameSpec compares specs as a snapshot stores them, so an empty list equals a nil one. Otherwise a
 // node restored from a snapshot would diverge from the others.
-func sameSpec(a, b Spec) bool {
+func SameSpec(a, b Spec) bool {
 	x, errX := json.Marshal(a)
 	y, errY := json.Marshal(b)
 	return errX == nil && errY == nil && string(x) == string(y)

@@ -248,7 +248,7 @@ func (s SetStatus) apply(d *draft) (any, error) {
 // setHealthy sets Status. It resets the failure count if the row has been healthy for long enough,
 // except in a service that runs once, where the count limits the retries.
 func (d *draft) setHealthy(r *Container, healthy bool) {
-	if sv, _ := d.Service(r.Service); r.Status && !sv.Spec.RunOnce && d.Stamp-r.Since >= sv.Spec.StableFor() {
+	if sv, _ := d.Service(r.Service); r.Status && !sv.Spec.RunOnce && d.Stamp-r.Since >= sv.StableFor() {
 		r.Failures = 0
 	}
 	r.Status, r.Since = healthy, d.Stamp

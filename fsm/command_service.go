@@ -130,7 +130,7 @@ func (p PutService) apply(d *draft) (any, error) {
 	}
 
 	command := CommandApply
-	if p.Restart != "" && sameSpec(old.Spec, p.Spec) && sameImage(old.Newest(), sv.Newest()) {
+	if p.Restart != "" && SameSpec(old.Spec, p.Spec) && sameImage(old.Newest(), sv.Newest()) {
 		command = CommandRestart
 	}
 	d.recordChange(sv, d.requestOf(p.Deployment, p.Spec.Project, command, p.Why))
@@ -168,7 +168,7 @@ func (p PutService) put(d *draft) (any, error) {
 	}
 
 	old := d.Services[i]
-	same := sameSpec(old.Spec, p.Spec) && !old.Newest().Retagged(p.Spec, p.image()) && (p.Restart == "" || old.hasRestart(p.Restart))
+	same := SameSpec(old.Spec, p.Spec) && !old.Newest().Retagged(p.Spec, p.image()) && (p.Restart == "" || old.hasRestart(p.Restart))
 	same = same && !d.StoppedByRollback(old)
 	if p.IfAbsent {
 		return nil, nil
@@ -208,7 +208,7 @@ func (p PutService) put(d *draft) (any, error) {
 
 	if !same {
 		r := d.withBeforeFrom(old, p.newRevision(old.Newest()))
-		r.TookKeptEnv = d.AtLevel() >= IntegrityLevel && !p.Shadowed && !sameEnvSet(old.Spec, p.Spec)
+		r.TookKeptEnv = d.AtLevel() >= IntegrityLevel && !p.Shadowed && !SameEnvSet(old.Spec, p.Spec)
 		d.addRevision(s, r)
 	}
 

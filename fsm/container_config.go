@@ -75,4 +75,4 @@ func (s Spec) containerConfig() Spec {
 }
 
 // SameContainers reports whether a and b describe the same containers.
-func SameContainers(a, b Spec) bool { return sameSpec(a.containerConfig(), b.containerConfig()) }
+func SameContainers(a, b Spec) bool { return SameSpec(a.containerConfig(), b.containerConfig()) }

@@ -7,7 +7,9 @@ import (
 
 // Invalid settings are reported by key, and no capability beyond Docker's defaults is allowed.
 func TestContainerSettingsAreValidated(t *testing.T) {
-	good := samples()["05-put-service-level-7"].(PutService).Spec
+	good := Spec{Name: "acts", Image: "acts:1", Entrypoint: []string{"/acts", "--y"}, WorkingDir: "/srv",
+		StopSignal: "SIGQUIT", Tmpfs: []string{"/run"}, ReadOnly: new(false), StripPrefix: true,
+		Capabilities: []string{"CHOWN", "SETUID"}, Labels: map[string]string{"team": "photos"}}.WithDefaults()
 	if err := good.Validate(); err != nil || !good.Writable() {
 		t.Fatal(err)
 	}

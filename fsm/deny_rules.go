@@ -36,7 +36,7 @@ func (s Spec) checkDeny(check func(ok bool, key string, value any, want string))
 	limit := fmt.Sprintf("at most %d entries", maxDenyEntries)
 
 	if addresses := s.Deny.Addresses; len(addresses) > 0 {
-		check(s.Public() || len(s.publishedPorts()) > 0, "deny.addresses", "", noOutsideClients)
+		check(s.Public() || len(s.AllPorts()) > 0, "deny.addresses", "", noOutsideClients)
 		check(len(addresses) <= maxDenyEntries, "deny.addresses", len(addresses), limit)
 	}
 

@@ -23,7 +23,7 @@ func (s Spec) checkDependsOn(check func(ok bool, key string, value any, want str
 	for _, name := range sortedKeys(s.DependsOn) {
 		key := "depends_on." + name
 		condition, _ := s.dependencyOn(name)
-		check(nameRE.MatchString(name), key, strconv.Quote(name), "the name of a service")
+		check(ValidName(name), key, strconv.Quote(name), "the name of a service")
 		check(name != s.Name, key, "", "a service cannot depend on itself: remove the entry")
 		check(slices.Contains([]string{ConditionStarted, ConditionHealthy, ConditionCompleted}, condition), key,
 			strconv.Quote(s.DependsOn[name]), `"started", "healthy" or "completed"; add ":optional" to start even if it fails`)

@@ -13,6 +13,7 @@ func TestInvalidLifecycleKeysAreRefused(t *testing.T) {
 		{Name: "job", Spec: Spec{RunOnce: true}},
 		{Name: "old", Removing: true},
 	}}
+	const conflict = "cannot be set for a service that runs once: remove it, or remove run_once"
 	on := func(name, condition string) Spec { return Spec{DependsOn: map[string]string{name: condition}} }
 	for _, c := range []struct {
 		spec Spec
@@ -33,8 +34,8 @@ func TestInvalidLifecycleKeysAreRefused(t *testing.T) {
 		{Spec{RunOnce: true, Restart: "always"}, `restart: expected "no"`},
 		{Spec{RunOnce: true, Restart: "on-failure:0"}, `restart: expected "no"`},
 		{Spec{RunOnce: true, Restart: "3"}, `restart: expected "no"`},
-		{Spec{RunOnce: true, Routes: []string{"/"}}, "routes: " + runOnceConflict},
-		{Spec{RunOnce: true, Health: Health{Type: HealthTCP}}, "health: " + runOnceConflict},
+		{Spec{RunOnce: true, Routes: []string{"/"}}, "routes: " + conflict},
+		{Spec{RunOnce: true, Health: Health{Type: HealthTCP}}, "health: " + conflict},
 		{Spec{RunOnce: true, Scale: Scale{Max: 3}}, "does not autoscale"},
 	} {
 		c.spec.Name, c.spec.Image = "web", "web:1"

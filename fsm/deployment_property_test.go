@@ -90,11 +90,11 @@ func TestOnlySetEnvAndFailuresChangeVariables(t *testing.T) {
 			rollBack, _ := next.(RollBack)
 			for _, sv := range c.Services {
 				old, _ := before.Service(sv.Name)
-				if !sameEnvSet(old.Spec, sv.Spec) && !isCommand[SetEnv](next) && !rollBack.Failed && !old.Removing {
+				if !SameEnvSet(old.Spec, sv.Spec) && !isCommand[SetEnv](next) && !rollBack.Failed && !old.Removing {
 					t.Fatalf("%#v changed the variables of %s to %v", next, sv.Name, sv.Spec.EnvSet)
 				}
 				for _, r := range sv.Revisions {
-					if r.Build == sv.Newest().Build && !sameEnvSet(r.Spec, sv.Spec) && !sv.Spec.RunOnce {
+					if r.Build == sv.Newest().Build && !SameEnvSet(r.Spec, sv.Spec) && !sv.Spec.RunOnce {
 						t.Fatalf("after %#v, %s keeps the containers of revision %d", next, sv.Name, r.Number)
 					}
 				}

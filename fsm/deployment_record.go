@@ -198,7 +198,7 @@ func (d *draft) recordChange(sv Service, r DeploymentRequest) {
 
 // remainingAfter keeps only as many names as the project may have services, because records are never refused.
 func (s *State) remainingAfter(spec Spec, r DeploymentRequest) []string {
-	names := filter(r.Remaining, func(name string) bool { return name != spec.Name && nameRE.MatchString(name) })
+	names := filter(r.Remaining, func(name string) bool { return name != spec.Name && ValidName(name) })
 	return names[:min(len(names), max(s.Share(spec.Project).Addresses, len(s.ProjectServices(spec.Project))))]
 }
 

@@ -34,7 +34,8 @@ func (s Spec) envSetValues() map[string]SetVariable {
 	return values
 }
 
-func sameEnvSet(a, b Spec) bool { return maps.Equal(a.envSetValues(), b.envSetValues()) }
+// SameEnvSet reports whether 'orchctl env set' has given two specs the same values.
+func SameEnvSet(a, b Spec) bool { return maps.Equal(a.envSetValues(), b.envSetValues()) }
 
 // isPastBefore reports whether the newest revision has a before command that it no longer waits for.
 func (sv Service) isPastBefore() bool { return len(sv.Spec.Before) > 0 && !sv.NeedsBeforeTask() }
@@ -44,9 +45,9 @@ func (sv Service) isPastBefore() bool { return len(sv.Spec.Before) > 0 && !sv.Ne
 func (sv Service) rollbackBuild(to Revision, spec Spec) (build, beforeFrom uint64) {
 	newest := sv.Newest()
 	switch {
-	case sameEnvSet(to.Spec, spec), to.Spec.RunOnce, to.Spec.MayComplete() && sv.Completed():
+	case SameEnvSet(to.Spec, spec), to.Spec.RunOnce, to.Spec.MayComplete() && sv.Completed():
 		return to.Build, to.BeforeFrom
-	case SameContainers(sv.Spec, spec) && sameEnvSet(newest.Spec, spec) && sameImage(newest, to):
+	case SameContainers(sv.Spec, spec) && SameEnvSet(newest.Spec, spec) && sameImage(newest, to):
 		return newest.Build, to.TaskID()
 	}
 	return newest.Number + 1, to.TaskID()
@@ -56,8 +57,8 @@ func (sv Service) rollbackBuild(to Revision, spec Spec) (build, beforeFrom uint6
 func differsOnlyInEnvSet(a, b Revision) bool {
 	spec := a.Spec
 	spec.EnvSet = b.Spec.EnvSet
-	isRestart := sameEnvSet(a.Spec, b.Spec) && a.TaskID() != b.TaskID() // a set and its unset keep the TaskID
-	return !isRestart && sameSpec(spec, b.Spec) && sameImage(a, b)
+	isRestart := SameEnvSet(a.Spec, b.Spec) && a.TaskID() != b.TaskID() // a set and its unset keep the TaskID
+	return !isRestart && SameSpec(spec, b.Spec) && sameImage(a, b)
 }
 
 // variablesSource returns the revision whose variables a service gets when a failed rollout returns it to target.

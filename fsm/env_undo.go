@@ -109,7 +109,7 @@ func (s *State) isEnvUndone(project string, r ReplacedEnv) bool {
 	if sv, present := s.PresentService(project, r.Service, r.NameInFile); present {
 		spec = sv.Spec
 	}
-	return r.NewPasswordOf == "" && sameEnvSet(spec, Spec{EnvSet: r.undo(spec.EnvSet)})
+	return r.NewPasswordOf == "" && SameEnvSet(spec, Spec{EnvSet: r.undo(spec.EnvSet)})
 }
 
 // undo returns a copy of some variables without this change.

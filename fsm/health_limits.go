@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"time"
 )
@@ -44,7 +45,7 @@ func (s Spec) checkHealthLimits(check func(ok bool, key string, value any, want 
 	checkDuration := func(key string, d Duration, low, high time.Duration) {
 		check(time.Duration(d) >= low && time.Duration(d) <= high, key, FormatDuration(time.Duration(d)), fmt.Sprintf("%s to %s", FormatDuration(low), FormatDuration(high)))
 	}
-	h, limits := s.Health, s.HealthLimitsAt(NewestLevel)
+	h, limits := s.Health, s.HealthLimitsAt(math.MaxInt) // the state machine checks the level
 	check(h.Failures >= 1 && h.Failures <= limits.Failures, "health.failures", h.Failures, fmt.Sprintf("1 to %d", limits.Failures))
 	checkDuration("health.timeout", h.Timeout, 50*time.Millisecond, limits.Timeout)
 	checkDuration("health.start_timeout", h.StartTimeout, time.Second, limits.StartTimeout)

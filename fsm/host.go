@@ -33,11 +33,14 @@ var (
 	addressRE     = regexp.MustCompile(`^(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])(\.(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])){3}$`)
 )
 
+// EndsInNumber reports whether the last label of a host is a number, as in an IPv4 address.
+func EndsInNumber(host string) bool { return numericRE.MatchString(host) }
+
 // ValidHost reports whether host is a DNS name, a wildcard name or an IPv4 address. Browsers treat
 // any host that ends in a number as an IPv4 address.
 func ValidHost(host string) bool {
 	h := NormalHost(host)
-	return len(h) <= 253 && hostPatternRE.MatchString(h) && (!numericRE.MatchString(h) || addressRE.MatchString(h))
+	return len(h) <= 253 && hostPatternRE.MatchString(h) && (!EndsInNumber(h) || addressRE.MatchString(h))
 }
 
 // expectedHost describes what to write instead of an invalid host.

@@ -95,7 +95,7 @@ func checkRevisions(s *State) error {
 			last, builds[r.Build] = r.Number, true
 		}
 
-		if !sameSpec(sv.Newest().Spec, sv.Spec) {
+		if !SameSpec(sv.Newest().Spec, sv.Spec) {
 			return fmt.Errorf("the spec of %s differs from its revision %d", sv.Name, last)
 		}
 

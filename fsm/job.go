@@ -10,11 +10,10 @@ import (
 	"time"
 )
 
-// Limits of jobs. Together they keep the job state of a service to about a hundred runs.
-const (
-	maxJobs    = 20 // per service
-	maxJobRuns = 5  // kept per job
-)
+const maxJobs = 20 // per service
+
+// maxJobRuns is how many runs of each job are kept, so that a service has about a hundred at most.
+const maxJobRuns = 5
 
 // Job is a command that runs on a schedule, in a new container of the service.
 type Job struct {
@@ -158,7 +157,7 @@ func (s *State) RunsJobOn(node string) bool {
 func (s *State) VolumeJob(key string) (job, node string) {
 	for _, sv := range s.Services {
 		for _, j := range sv.Jobs {
-			if run, active := j.ActiveRun(); active && sv.RunRevision(run).Spec.mounts(key, 0) {
+			if run, active := j.ActiveRun(); active && sv.RunRevision(run).Spec.MountsVolume(key, 0) {
 				return sv.Name + "/" + j.Name, run.Node
 			}
 		}

@@ -43,8 +43,8 @@ func (n Node) Zone() string {
 	return n.ID
 }
 
-// MatchesNode reports whether a node has the labels that the spec requires.
-func (s Spec) MatchesNode(n Node) bool {
+// Matches reports whether a node has the labels that a spec requires.
+func (n Node) Matches(s Spec) bool {
 	if len(s.Nodes) == 0 {
 		return true
 	}
@@ -60,7 +60,7 @@ func (s Spec) MatchesNode(n Node) bool {
 // MissingLabels returns the labels that a spec requires, as "K=V K=V", if no member has them all.
 // Otherwise it returns "".
 func (s *State) MissingLabels(spec Spec) string {
-	if slices.ContainsFunc(s.Nodes, func(n Node) bool { return n.Status != NodeLeft && spec.MatchesNode(n) }) {
+	if slices.ContainsFunc(s.Nodes, func(n Node) bool { return n.Status != NodeLeft && n.Matches(spec) }) {
 		return ""
 	}
 	return strings.ReplaceAll(encodeLabels(spec.Nodes), ",", " ")

@@ -23,7 +23,7 @@ func (s PreviewSettings) IsProtected() bool { return len(s.Allow)+len(s.BasicAut
 
 // check leaves Allow and BasicAuth to the API, which validates them like the keys of a spec.
 func (s PreviewSettings) check(check func(ok bool, key string, value any, want string)) {
-	isDomain := ValidHost(s.Domain) && s.Domain == NormalHost(s.Domain) && !strings.HasPrefix(s.Domain, "*") && !numericRE.MatchString(s.Domain)
+	isDomain := ValidHost(s.Domain) && s.Domain == NormalHost(s.Domain) && !strings.HasPrefix(s.Domain, "*") && !EndsInNumber(s.Domain)
 	isUsableDomain := isDomain && len(s.Domain) <= maxPreviewDomain
 	check(s.Domain == "" || isUsableDomain, "--preview-domain", fmt.Sprintf("%.80q", s.Domain),
 		"a domain in lower case and without *, such as preview.example.com")

@@ -24,7 +24,7 @@ const (
 	MaxProjects = MaxServiceAddress
 	// MaxProjectLength limits the name of a project.
 	MaxProjectLength = 63
-	// maxProjectEntries limits each list in the settings of a project, and shared_with.
+	// maxProjectEntries limits each list in the settings of a project.
 	maxProjectEntries = 100
 )
 
@@ -114,6 +114,7 @@ func hostCovers(pattern, host string) bool {
 	return pattern == host || (wildcard && strings.HasSuffix(host, suffix))
 }
 
+// expectedProjectName describes a valid name of a project.
 const expectedProjectName = "a name of lower-case letters, digits, dashes and underscores, such as shop"
 
 // expectedOfProject says what an invalid name of a project lacks.
@@ -133,7 +134,7 @@ func ValidateProject(name string, s ProjectSettings) error {
 		}
 	}
 
-	check(projectRE.MatchString(name), "project", fmt.Sprintf("%.80q", name), expectedOfProject(name))
+	check(ValidProjectName(name), "project", fmt.Sprintf("%.80q", name), expectedOfProject(name))
 	check(len(s.Hosts) <= maxProjectEntries, "hosts", len(s.Hosts), fmt.Sprintf("at most %d entries", maxProjectEntries))
 	check(len(s.Ports) <= maxProjectEntries, "ports", len(s.Ports), fmt.Sprintf("at most %d entries", maxProjectEntries))
 
@@ -149,10 +150,12 @@ func ValidateProject(name string, s ProjectSettings) error {
 	return errors.Join(errs...)
 }
 
+const maxSharedWith = 100
+
 func (s Spec) checkSharedWith(check func(ok bool, key string, value any, want string)) {
-	check(len(s.SharedWith) <= maxProjectEntries, "shared_with", len(s.SharedWith), fmt.Sprintf("at most %d entries", maxProjectEntries))
-	for i, project := range s.SharedWith[:min(len(s.SharedWith), maxProjectEntries)] {
-		check(projectRE.MatchString(strings.TrimPrefix(project, PreviewsPrefix)), fmt.Sprintf("shared_with[%d]", i), strconv.Quote(project),
+	check(len(s.SharedWith) <= maxSharedWith, "shared_with", len(s.SharedWith), fmt.Sprintf("at most %d entries", maxSharedWith))
+	for i, project := range s.SharedWith[:min(len(s.SharedWith), maxSharedWith)] {
+		check(ValidProjectName(strings.TrimPrefix(project, PreviewsPrefix)), fmt.Sprintf("shared_with[%d]", i), strconv.Quote(project),
 			"the exact name of a project, such as shop-staging, or previews:shop-staging for its previews")
 	}
 }

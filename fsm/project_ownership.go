@@ -53,8 +53,8 @@ func (s *State) SharedUses(spec Spec) (uses []SharedUse) {
 	}
 
 	old, _ := s.Service(spec.Name)
-	had := setOf(old.Spec.routes())
-	for _, r := range spec.routes() {
+	had := setOf(old.Spec.NormalRoutes())
+	for _, r := range spec.NormalRoutes() {
 		if old.Name == "" || old.Removing || !had[r] {
 			for _, project := range s.otherHostUsers(spec, r.Host) {
 				add("route", r.String(), project)

@@ -92,7 +92,7 @@ func (s Spec) checkSeparated(check func(ok bool, key string, value any, want str
 	check(s.Separated.IsZero() || s.Project != "", "project", "", "separated names require a project: set project, or remove separated")
 	checkNames := func(key string, names map[string]string) {
 		for _, plain := range sortedKeys(names) {
-			check(nameRE.MatchString(plain) && nameRE.MatchString(names[plain]) && plain != names[plain], key+"."+plain,
+			check(ValidName(plain) && ValidName(names[plain]) && plain != names[plain], key+"."+plain,
 				fmt.Sprintf("%q", names[plain]),
 				"a name in the file mapped to a different name in the cluster, such as db: shop-db")
 		}

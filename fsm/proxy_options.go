@@ -111,7 +111,7 @@ func (s Spec) externalHTTPProblem() string {
 
 // checkAllow leaves the entries to specfile.Validate, because fsm imports no network package.
 func (s Spec) checkAllow(check func(ok bool, key string, value any, want string)) {
-	check(s.Public() || len(s.publishedPorts()) > 0, "allow", "", noOutsideClients)
+	check(s.Public() || len(s.AllPorts()) > 0, "allow", "", noOutsideClients)
 	check(len(s.Allow) > 0, "allow", "", "is empty: list addresses or prefixes such as 10.0.0.0/8, or remove the key to allow everyone")
 	check(len(s.Allow) <= maxAllowEntries, "allow", len(s.Allow), fmt.Sprintf("at most %d entries", maxAllowEntries))
 }

@@ -29,10 +29,11 @@ type PublishedPort struct {
 // PublishedPorts returns the ports on which the nodes listen for the service: its public_port and
 // its ports, except those that an older service has.
 func (s *State) PublishedPorts(sv Service) []PublishedPort {
-	return slices.DeleteFunc(sv.Spec.publishedPorts(), func(p PublishedPort) bool { return s.PortOwner(p.Public) != sv.Name })
+	return slices.DeleteFunc(sv.Spec.AllPorts(), func(p PublishedPort) bool { return s.PortOwner(p.Public) != sv.Name })
 }
 
-func (s Spec) publishedPorts() (ports []PublishedPort) {
+// AllPorts returns the ports that the spec asks for, whether or not another service has them.
+func (s Spec) AllPorts() (ports []PublishedPort) {
 	if s.PublicPort != 0 {
 		ports = append(ports, PublishedPort{Public: s.PublicPort, Container: s.ContainerPort})
 	}
@@ -46,7 +47,7 @@ func (s *Spec) publishes(port int) bool {
 // PublishesContainerPort reports whether the service publishes a port of the range that containers
 // get theirs from.
 func (s Spec) PublishesContainerPort() bool {
-	return slices.ContainsFunc(s.publishedPorts(), func(p PublishedPort) bool { return p.Public >= minPort && p.Public <= MaxPort })
+	return slices.ContainsFunc(s.AllPorts(), func(p PublishedPort) bool { return p.Public >= minPort && p.Public <= MaxPort })
 }
 
 // PortOwner returns the service that has a public port, or "". If a restore has left several that
@@ -75,7 +76,7 @@ func (s *State) PortOwner(port int) string {
 func (s *State) PortOwners() map[int]string {
 	owners, createdAt := map[int]string{}, map[int]int64{}
 	for _, sv := range s.Services {
-		for _, p := range sv.Spec.publishedPorts() {
+		for _, p := range sv.Spec.AllPorts() {
 			if at, taken := createdAt[p.Public]; !sv.Removing && (!taken || sv.createdAt() < at) {
 				owners[p.Public], createdAt[p.Public] = sv.Name, sv.createdAt()
 			}
@@ -95,7 +96,7 @@ func (s *State) UnavailablePorts() map[int]bool {
 		}
 	}
 	for _, sv := range s.Services {
-		for _, p := range sv.Spec.publishedPorts() {
+		for _, p := range sv.Spec.AllPorts() {
 			ports[p.Public] = ports[p.Public] || !sv.Removing
 		}
 	}
@@ -111,7 +112,7 @@ type ShadowedPort struct {
 // ShadowedPorts lists the shadowed ports. They exist only after a restore.
 func (s *State) ShadowedPorts() (out []ShadowedPort) {
 	for _, sv := range s.Services {
-		for _, p := range sv.Spec.publishedPorts() {
+		for _, p := range sv.Spec.AllPorts() {
 			if owner := s.PortOwner(p.Public); owner != sv.Name && !sv.Removing {
 				out = append(out, ShadowedPort{p.Public, sv.Name, owner})
 			}
@@ -122,7 +123,7 @@ func (s *State) ShadowedPorts() (out []ShadowedPort) {
 
 // checkPublishedPorts returns an error if spec publishes a port that it cannot have.
 func (s *State) checkPublishedPorts(spec Spec) error {
-	for _, p := range spec.publishedPorts() {
+	for _, p := range spec.AllPorts() {
 		if err := s.checkPortClaim(spec, p.Public); err != nil {
 			return err
 		}
@@ -194,7 +195,7 @@ func (s *State) CheckHTTPSPort() error {
 // checkRestoredPorts returns an error if restoring spec over old would take a port from its owner.
 // A younger service may declare the port, because the older one keeps it.
 func (s *State) checkRestoredPorts(old Service, spec Spec) error {
-	for _, p := range spec.publishedPorts() {
+	for _, p := range spec.AllPorts() {
 		owner, taken := s.Service(s.PortOwner(p.Public))
 		if taken && owner.Name != old.Name && old.createdAt() <= owner.createdAt() && s.AtLevel() >= ComposeLevel {
 			return s.portTakenError(p.Public, owner.Name)

@@ -15,12 +15,8 @@ type Probe struct {
 	Command []string `json:"command,omitempty" yaml:"command,omitempty"`
 }
 
-// IsReady reports whether a container of this spec is healthy and passes its readiness check, if
-// there is one.
-func (s Spec) IsReady(c Container) bool { return c.Status && (s.Ready == nil || c.Ready) }
-
-// IsReady is Spec.IsReady for the row's own build, because an older image may not support the
-// newest check.
+// IsReady reports whether a row is healthy and passes the readiness check of its own build, if there
+// is one. An older image may not support the newest check.
 func (sv Service) IsReady(c Container) bool {
 	return c.Status && (c.Ready || sv.SpecOf(c).Ready == nil)
 }

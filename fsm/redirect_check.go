@@ -35,7 +35,7 @@ func (s Spec) unreachableRedirect(from string) (want string) {
 		return "use a host without *, listed in hosts"
 	case strings.ContainsAny(from, "?#"):
 		return "use a path without ? or #"
-	case isPath && !slices.ContainsFunc(s.routes(), func(r Route) bool { return pathWithin(source, r.Path) || pathWithin(r.Path, source) }):
+	case isPath && !slices.ContainsFunc(s.NormalRoutes(), func(r Route) bool { return pathWithin(source, r.Path) || pathWithin(r.Path, source) }):
 		return "use a path below one of the service's routes, or add " + source + " to routes"
 	}
 

@@ -10,7 +10,7 @@ import (
 // A node of an earlier release would reject or misread these values.
 func TestNewValuesOfOlderKeysNeedComposeLevel(t *testing.T) {
 	command, labels := []string{"check"}, map[string]string{}
-	for i := range maxLabelsBeforeComposeLevel + 1 {
+	for i := range 65 { // earlier releases accept 64
 		labels[strconv.Itoa(i)] = ""
 	}
 	for key, s := range map[string]Spec{

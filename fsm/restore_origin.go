@@ -28,7 +28,7 @@ func (d *draft) recordOrigin(v RestoredVolume) {
 	project := v.From.Project
 	owner, owned := d.VolumeOwner(name)
 	ownedByOther := owned && owner != project
-	if ownedByOther || !projectRE.MatchString(project) || d.IsPreview(project) {
+	if ownedByOther || !ValidProjectName(project) || d.IsPreview(project) {
 		return
 	}
 	record.Project = project
@@ -37,7 +37,7 @@ func (d *draft) recordOrigin(v RestoredVolume) {
 	// A project that already has a volume for that name keeps it.
 	plainOwner, _ := d.VolumeOwner(nameInFile)
 	known := d.SeparatedNames(project).Volumes
-	if nameRE.MatchString(nameInFile) && plainOwner != project && known[nameInFile] == "" && !hasValue(known, name) {
+	if ValidName(nameInFile) && plainOwner != project && known[nameInFile] == "" && !hasValue(known, name) {
 		d.recordSeparated(Spec{Project: project, Separated: Separated{Volumes: map[string]string{nameInFile: name}}})
 	}
 }

@@ -123,7 +123,7 @@ func (s *State) checkUsersFit(key string, n Node) error {
 	for _, user := range s.VolumeUsers(name) {
 		switch sv, _ := s.Service(user); {
 		case sv.Removing:
-		case !sv.Spec.MatchesNode(n):
+		case !n.Matches(sv.Spec):
 			return fmt.Errorf("%w: service %s uses %s, and its nodes: do not match the labels of %s", ErrVolumeConflict, user, name, n.ID)
 		case len(replicas) >= max(1, sv.Spec.Scale.PerNode):
 			return fmt.Errorf("%w: %s already has %s, another replica of %s", ErrVolumeConflict, n.ID, replicas[0].Key, user)

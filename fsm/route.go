@@ -53,7 +53,7 @@ func unescapePath(s string) string {
 func (s *State) RouteOwners() map[Route]string {
 	owners := map[Route]string{}
 	for _, sv := range s.ByAge() {
-		for _, r := range sv.Spec.routes() {
+		for _, r := range sv.Spec.NormalRoutes() {
 			if _, taken := owners[r]; !taken {
 				owners[r] = sv.Name
 			}
@@ -88,7 +88,7 @@ type Shadow struct {
 func (s *State) Shadowed() (out []Shadow) {
 	owners := s.RouteOwners()
 	for _, sv := range s.Services {
-		for _, r := range sv.Spec.routes() {
+		for _, r := range sv.Spec.NormalRoutes() {
 			if owners[r] != sv.Name && !sv.Removing {
 				out = append(out, Shadow{r, sv.Name, owners[r]})
 			}
@@ -113,9 +113,9 @@ func (s Spec) Names() []string {
 	return s.Hosts
 }
 
-// routes returns the normalized routes of a spec: every path prefix for every host. No prefix means
+// NormalRoutes returns the normalized routes of a spec: every path prefix for every host. No prefix means
 // all paths.
-func (s Spec) routes() []Route {
+func (s Spec) NormalRoutes() []Route {
 	prefixes := s.Routes
 	if len(prefixes) == 0 && s.Public() {
 		prefixes = []string{"/"}
@@ -137,7 +137,7 @@ func (s *State) CheckRoutes(spec Spec) error {
 	}
 
 	taken := s.routeConflicts(spec.Name)
-	for _, r := range spec.routes() {
+	for _, r := range spec.NormalRoutes() {
 		owner, conflict := taken(r)
 		if !conflict {
 			continue
@@ -192,7 +192,7 @@ func (s *State) routeConflicts(service string) func(Route) (owner string, taken 
 	}
 	var had map[Route]bool
 	if old, ok := s.Service(service); ok && !old.Removing {
-		had = setOf(old.Spec.routes())
+		had = setOf(old.Spec.NormalRoutes())
 	}
 	owners := s.RouteOwners()
 	return func(r Route) (string, bool) {
@@ -218,7 +218,7 @@ func (s *State) withoutTakenRoutes(sv Service, target Spec) Spec {
 	target = s.withoutTakenAliases(s.withoutTakenPorts(sv.Spec, target))
 
 	anyTaken := func(hosts, routes []string) bool {
-		return slices.ContainsFunc(Spec{Hosts: hosts, Routes: routes}.routes(), func(r Route) bool { _, conflict := taken(r); return conflict })
+		return slices.ContainsFunc(Spec{Hosts: hosts, Routes: routes}.NormalRoutes(), func(r Route) bool { _, conflict := taken(r); return conflict })
 	}
 
 	hosts := slices.DeleteFunc(slices.Clone(target.Hosts), func(h string) bool { return anyTaken([]string{h}, target.Routes) })

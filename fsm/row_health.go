@@ -1,5 +1,7 @@
 package fsm
 
+import "time"
+
 // RowHealth is what the leader has recorded about the health of a row. It is derived from the row's fields,
 // and never stored.
 type RowHealth string
@@ -49,3 +51,8 @@ func (c Container) IsHealthy() bool { return c.Status && !c.isMarkedUnhealthy() 
 // isMarkedUnhealthy reports whether MarkUnhealthy applies to a row. It still does if the row has become
 // unresponsive since.
 func (c Container) isMarkedUnhealthy() bool { return c.UnhealthySince != 0 }
+
+// StableFor returns how long (ms) a container must be healthy before its failure count is reset.
+func (sv Service) StableFor() int64 {
+	return max(StableAfter, time.Duration(sv.Spec.Rollout.Steady).Milliseconds())
+}

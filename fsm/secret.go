@@ -106,6 +106,9 @@ func (s Spec) secretsOf(command []string) map[string]string {
 	return used
 }
 
+// maxListedNames limits the names of secrets that a fault lists, in bytes.
+const maxListedNames = 200
+
 func (s Spec) checkSecrets(check func(ok bool, key string, value any, want string)) {
 	if len(s.SecretArgs) == 0 {
 		return // below ComposeLevel, ${secret:NAME} was ordinary text, and it is valid in a shell
@@ -116,7 +119,11 @@ func (s Spec) checkSecrets(check func(ok bool, key string, value any, want strin
 			"invalid secret: use a name of letters, digits, _ . and - that starts with a letter or _, and a value without NUL")
 	}
 
-	want := "a reference to one of the secrets " + truncate(strings.Join(sortedKeys(s.SecretArgs), ", "))
+	names := strings.Join(sortedKeys(s.SecretArgs), ", ")
+	if len(names) > maxListedNames {
+		names = strings.ToValidUTF8(names[:maxListedNames], "")
+	}
+	want := "a reference to one of the secrets " + names
 	checkReferences := func(key string, command []string) {
 		inserted := 0
 		for i, arg := range command {

@@ -75,8 +75,8 @@ func (sv Service) RedactSecrets(text string, unseal func(Spec) (Spec, error)) st
 	return forms.redact(text)
 }
 
-// RedactSecrets is Service.RedactSecrets for a single spec, which must be unsealed.
-func (s Spec) RedactSecrets(text string) string {
+// redactSpecSecrets is Service.RedactSecrets for a single spec, which must be unsealed.
+func redactSpecSecrets(s Spec, text string) string {
 	forms := secretForms{}
 	forms.addSpec(s)
 	return forms.redact(text)

@@ -61,7 +61,7 @@ func TestSecretsAreRedactedInEveryForm(t *testing.T) {
 			"secrets":    {SecretArgs: map[string]string{"a": c.secret}},
 			"files":      {Files: []File{{Content: c.secret, Secret: true}}},
 		} {
-			if got := s.RedactSecrets(c.text); got != c.want && (kind == "secret_env" || !strings.Contains(c.secret, "ORCH_PROXY")) {
+			if got := redactSpecSecrets(s, c.text); got != c.want && (kind == "secret_env" || !strings.Contains(c.secret, "ORCH_PROXY")) {
 				t.Errorf("%s %q: %q became %q, want %q", kind, c.secret, c.text, got, c.want)
 			}
 		}
@@ -80,8 +80,8 @@ func TestPlainSettingsAreNotRedacted(t *testing.T) {
 		"NAME=correcthorsebattery": {true, true}, "CARD=4111111111111111": {true, true},
 	} {
 		name, value, _ := strings.Cut(variable, "=")
-		set := Spec{EnvSet: map[string]SetVariable{name: {Value: value}}}.RedactSecrets(value)
-		declared := Spec{SecretEnv: map[string]string{name: value}}.RedactSecrets(value)
+		set := redactSpecSecrets(Spec{EnvSet: map[string]SetVariable{name: {Value: value}}}, value)
+		declared := redactSpecSecrets(Spec{SecretEnv: map[string]string{name: value}}, value)
 		if (set != value) != hidden.set || (declared != value) != hidden.declared {
 			t.Errorf("%s became %q by env set and %q by secret_env, want hidden = %+v", variable, set, declared, hidden)
 		}
@@ -93,7 +93,7 @@ func TestValuesOfSecretEnvFilesAreRedacted(t *testing.T) {
 		{Content: "public"},
 		{Content: "DEBUG=no\nexport STRIPE='sk live'\r\nSALT=pepper-1 # old\nDB=mysql://u:hunter2@db\n", Secret: true},
 	}}
-	if got, want := s.RedactSecrets("no public sk live, pepper-1, hunter2"), "no public (secret), (secret), (secret)"; got != want {
+	if got, want := redactSpecSecrets(s, "no public sk live, pepper-1, hunter2"), "no public (secret), (secret), (secret)"; got != want {
 		t.Errorf("redacted text = %q, want %q", got, want)
 	}
 }
@@ -118,7 +118,7 @@ func FuzzRedactSecrets(f *testing.F) {
 		const secret = "Zq81-hunter2"
 		i := int(split) % len(secret)
 		s := Spec{SecretEnv: map[string]string{"A": secret, "B": other}}
-		got := s.RedactSecrets(before + secret[:i] + "\x1b[0m" + secret[i:] + after)
+		got := redactSpecSecrets(s, before+secret[:i]+"\x1b[0m"+secret[i:]+after)
 		isControl := func(r rune) bool {
 			return unicode.IsControl(r) && r != '\n' && r != '\t' || unicode.Is(unicode.Bidi_Control, r)
 		}

@@ -12,7 +12,7 @@ func TestSecretArguments(t *testing.T) {
 	if got, want := s.ExpandSecrets(s.Command), []string{`-pa"bcd`, "${secret:one}"}; !slices.Equal(got, want) || s.Validate() != nil {
 		t.Errorf("command = %q, Validate = %v, want %q", got, s.Validate(), want)
 	}
-	if got, want := s.RedactSecrets(`exec "-pa\"bcd": a"bcd`), `exec "-p(secret)": (secret)`; got != want {
+	if got, want := redactSpecSecrets(s, `exec "-pa\"bcd": a"bcd`), `exec "-p(secret)": (secret)`; got != want {
 		t.Errorf("redacted text = %s, want %s", got, want)
 	}
 	named, _ := s.MapSecrets(func(_, name, _ string) (string, error) { return name, nil })

@@ -352,11 +352,6 @@ func (s Spec) SteadyFor() time.Duration {
 	return time.Duration(cmp.Or(s.Rollout.Steady, Duration(10*time.Second)))
 }
 
-// StableFor returns how long (ms) a container must be healthy before its failure count is reset.
-func (s Spec) StableFor() int64 {
-	return max(StableAfter, time.Duration(s.Rollout.Steady).Milliseconds())
-}
-
 func setDefault[T comparable](p *T, v T) {
 	var zero T
 	if *p == zero {

@@ -40,6 +40,12 @@ var (
 	hostRE    = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,251}[A-Za-z0-9])?(:[0-9]{1,5})?$`)
 )
 
+// ValidName reports whether a service or a volume may have the name.
+func ValidName(name string) bool { return nameRE.MatchString(name) }
+
+// ValidProjectName reports whether a project may have the name.
+func ValidProjectName(name string) bool { return projectRE.MatchString(name) }
+
 // Validate returns a SpecError with all faults of a spec, or nil. The defaults must be filled in.
 func (s Spec) Validate() error {
 	var e SpecError
@@ -57,11 +63,11 @@ func (s Spec) Validate() error {
 		check(time.Duration(d) >= low && time.Duration(d) <= high, key, FormatDuration(time.Duration(d)), fmt.Sprintf("%s to %s", FormatDuration(low), FormatDuration(high)))
 	}
 
-	check(nameRE.MatchString(s.Name), "name", fmt.Sprintf("%q", s.Name),
+	check(ValidName(s.Name), "name", fmt.Sprintf("%q", s.Name),
 		"a lower-case letter followed by up to 30 lower-case letters, digits and dashes")
 	check(s.Image != "" && len(s.Image) <= 255 && !strings.ContainsAny(s.Image, " \t\r\n"), "image", fmt.Sprintf("%q", s.Image),
 		"an image reference such as acts:latest")
-	check(s.Project == "" || projectRE.MatchString(s.Project), "project", fmt.Sprintf("%q", s.Project), expectedOfProject(s.Project))
+	check(s.Project == "" || ValidProjectName(s.Project), "project", fmt.Sprintf("%q", s.Project), expectedOfProject(s.Project))
 	check(slices.Contains([]string{"", PullMissing, PullAlways, PullNever}, s.Pull), "pull", fmt.Sprintf("%q", s.Pull),
 		`"missing", "always" or "never"`)
 	checkRange("container_port", int64(s.ContainerPort), 1, 65535, "")

@@ -18,7 +18,7 @@ func (t TakeOver) IsUnfinished() bool { return t.Project != "" && !t.Mounted }
 
 // Validate accepts the zero value, and a take-over for a valid project name.
 func (t TakeOver) Validate() error {
-	if t != (TakeOver{}) && !projectRE.MatchString(t.Project) {
+	if t != (TakeOver{}) && !ValidProjectName(t.Project) {
 		return fmt.Errorf("%w: take_over=%q: expected the name of a project", ErrOutOfRange, truncate(t.Project))
 	}
 	return nil

@@ -71,7 +71,7 @@ func (u *UserScope) UnmarshalJSON(data []byte) error {
 		return err
 	}
 	for _, name := range projects {
-		if !projectRE.MatchString(strings.TrimPrefix(name, PreviewsPrefix)) { // an empty name would mean the whole cluster
+		if !ValidProjectName(strings.TrimPrefix(name, PreviewsPrefix)) { // an empty name would mean the whole cluster
 			return fmt.Errorf("invalid project %.80q: expected %s", name, expectedOfProject(name))
 		}
 	}

@@ -141,7 +141,7 @@ func (sv Service) BuildWasGood(build uint64) bool {
 func (sv Service) RollbackTarget() (Revision, bool) {
 	for i := len(sv.Revisions) - 2; i >= 0 && !sv.Revisions[i+1].DataRestored; i-- {
 		r := sv.Revisions[i]
-		differs := r.Build != sv.Newest().Build || !sameSpec(r.Spec, sv.Spec)
+		differs := r.Build != sv.Newest().Build || !SameSpec(r.Spec, sv.Spec)
 		if r.Outcome == Good && differs && !differsOnlyInEnvSet(r, sv.Newest()) {
 			return r, true
 		}

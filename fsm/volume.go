@@ -140,7 +140,7 @@ func VolumeKey(name string, replica int) string {
 func ParseVolumeKey(key string) (name string, replica int, ok bool) {
 	name, number, _ := strings.Cut(key, ".")
 	replica, _ = strconv.Atoi(number)
-	return name, replica, nameRE.MatchString(name) && replica >= 0 && VolumeKey(name, replica) == key
+	return name, replica, ValidName(name) && replica >= 0 && VolumeKey(name, replica) == key
 }
 
 // Name returns the volume's name as specs write it.
@@ -184,7 +184,7 @@ func (s Spec) Volume(name string) (Volume, bool) {
 func (s Spec) checkVolumes(check func(ok bool, key string, value any, want string)) {
 	for i, v := range s.Volumes {
 		key, scope := fmt.Sprintf("volumes[%d]", i), fmt.Sprintf("%q", v.Scope)
-		check(nameRE.MatchString(v.Name), key+".name", fmt.Sprintf("%q", v.Name), "a name such as acts-data")
+		check(ValidName(v.Name), key+".name", fmt.Sprintf("%q", v.Name), "a name such as acts-data")
 		check(strings.HasPrefix(v.Target, "/") && len(v.Target) > 1 && !strings.Contains(v.Target, ".."), key+".target",
 			fmt.Sprintf("%q", v.Target), "an absolute path such as /data")
 		check(slices.Contains([]string{"", IfLostWait, IfLostBegin, IfLostRestore}, v.IfLost), key+".if_lost", fmt.Sprintf("%q", v.IfLost),

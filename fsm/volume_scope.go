@@ -21,6 +21,7 @@ func (v Volume) perNode() bool {
 	return v.Scope == ScopeNode || v.IfLost == IfLostBegin
 }
 
+// declaration describes the scope of a volume as its spec states it, for messages.
 func (v Volume) declaration() string {
 	if v.Scope == "" {
 		return "if_lost: " + v.IfLost

@@ -103,8 +103,8 @@ func (s *State) DirectoriesOf(key string) []VolumeDirectory {
 	return slices.Clone(s.Directories[from:to])
 }
 
-// mounts reports whether a container of that spec and number mounts the key.
-func (s Spec) mounts(key string, number int) bool {
+// MountsVolume reports whether a container of that spec and number mounts the key.
+func (s Spec) MountsVolume(key string, number int) bool {
 	return slices.ContainsFunc(s.Volumes, func(v Volume) bool { return v.Key(number) == key })
 }
 
@@ -113,7 +113,7 @@ func (s *State) VolumeRows(key string) []Container {
 	var rows []Container
 	for _, sv := range s.Services {
 		for _, row := range s.rows(sv.Name) {
-			if sv.SpecOf(row).mounts(key, row.Number) {
+			if sv.SpecOf(row).MountsVolume(key, row.Number) {
 				rows = append(rows, row)
 			}
 		}
@@ -160,7 +160,7 @@ func (s *State) rowLocations(key string) (nodes []string) {
 	}
 	for _, sv := range s.Services {
 		for _, node := range sv.LastNodes {
-			if _, member := s.Node(node); member && sv.Spec.mounts(key, 0) {
+			if _, member := s.Node(node); member && sv.Spec.MountsVolume(key, 0) {
 				nodes = s.addLocation(nodes, node)
 			}
 		}
@@ -251,7 +251,7 @@ func (s *State) VolumeTask(key string) string {
 	for _, sv := range s.Services {
 		// Below TaskLevel, the end of a superseded command is never reported.
 		unreported := s.AtLevel() < TaskLevel && sv.Task.Build != sv.Newest().Build
-		if sv.Task.Phase != Running || unreported || !sv.TaskRevision().Spec.mounts(key, 0) {
+		if sv.Task.Phase != Running || unreported || !sv.TaskRevision().Spec.MountsVolume(key, 0) {
 			continue
 		}
 		if n, member := s.Node(sv.Task.Node); member && n.Status != NodeLeft {

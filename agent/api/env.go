@@ -175,7 +175,7 @@ func (req EnvRequest) validate() error {
 		}
 	}
 
-	return req.Attachment.Validate()
+	return fsm.CheckAttachment(req.Attachment)
 }
 
 func (req EnvRequest) attaches() bool { return req.Attachment != fsm.Attachment{} }

@@ -163,7 +163,7 @@ func (s *Server) restoreKeptEnv(w http.ResponseWriter, r *http.Request, saved fs
 	err := EnvRequest{Services: []string{saved.Service}, Set: saved.Spec().Environment()}.validate()
 	for _, name := range saved.Names() {
 		if err == nil {
-			err = saved.Variables[name].Attachment.Validate()
+			err = fsm.CheckAttachment(saved.Variables[name].Attachment)
 		}
 	}
 	var sealed fsm.Spec

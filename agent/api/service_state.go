@@ -105,7 +105,7 @@ func isCrashing(sv fsm.Service, c fsm.Container, now int64) bool {
 	case c.Restarts.Series >= crashLoopRestarts && now-c.Restarts.At < fsm.CrashLoopGap:
 		return true
 	case c.Status:
-		return c.Failures > 1 && now-c.Since < sv.Spec.StableFor()
+		return c.Failures > 1 && now-c.Since < sv.StableFor()
 	}
 	return c.Failures > 0
 }

@@ -166,7 +166,7 @@ func TestCleanExitIsACrashOnlyIfItRepeatsAtOnce(t *testing.T) {
 	}
 
 	for restarts := range 4 {
-		c.v.Stamp += c.v.Services[0].Spec.StableFor()
+		c.v.Stamp += c.v.Services[0].StableFor()
 		exit()
 		c.expect(0, StateUpdating, "", StateStarting, restarts)
 

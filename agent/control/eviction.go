@@ -71,7 +71,7 @@ func (s replicaSet) freeSlots(v *fsm.State) int {
 // isEligible reports whether a node can receive containers of a service. Suspect nodes count, so
 // that a brief suspicion does not cancel a move.
 func isEligible(spec fsm.Spec, n fsm.Node) bool {
-	return !isDown(n.Status) && !n.Leaving() && spec.MatchesNode(n)
+	return !isDown(n.Status) && !n.Leaving() && n.Matches(spec)
 }
 
 // blockedReason explains why no node can take the blocked rows of a service, and what to do about it.

@@ -13,7 +13,7 @@ func labelMismatches(v *fsm.State) map[nodeService]bool {
 	out := map[nodeService]bool{}
 	for _, sv := range v.Services {
 		for _, n := range v.Nodes {
-			if !sv.Spec.MatchesNode(n) {
+			if !n.Matches(sv.Spec) {
 				out[nodeService{n.ID, sv.Name}] = true
 			}
 		}
@@ -25,11 +25,11 @@ func labelMismatches(v *fsm.State) map[nodeService]bool {
 // another node has them. Rows with volumes stay with their data.
 func violatesLabels(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
 	n, _ := v.Node(row.Node)
-	if sv.Spec.MatchesNode(n) || hasData(v, sv.Spec) {
+	if n.Matches(sv.Spec) || hasData(v, sv.Spec) {
 		return false
 	}
 	return slices.ContainsFunc(v.Nodes, func(o fsm.Node) bool {
-		return o.Status == fsm.NodeAlive && !o.Leaving() && sv.Spec.MatchesNode(o)
+		return o.Status == fsm.NodeAlive && !o.Leaving() && o.Matches(sv.Spec)
 	})
 }
 

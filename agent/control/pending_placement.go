@@ -65,7 +65,7 @@ func (sr *scheduler) placementObstacle(sv fsm.Service, number int) string {
 		return fmt.Sprintf("its volumes are on node %s, which is at scale.per_node (%d): raise it, or run fewer containers", owner, limit)
 	case owner != "":
 		return fmt.Sprintf("waiting for node %s, which has its volumes", owner)
-	case !slices.ContainsFunc(v.Nodes, func(n fsm.Node) bool { return schedulable(n) && sv.Spec.MatchesNode(n) }):
+	case !slices.ContainsFunc(v.Nodes, func(n fsm.Node) bool { return schedulable(n) && n.Matches(sv.Spec) }):
 		return noNodeReason(v, sv.Spec)
 	case limit > 0:
 		return fmt.Sprintf("every eligible node is at scale.per_node (%d): add a node, raise scale.per_node, or run fewer containers", limit)

@@ -208,7 +208,7 @@ func (s *replicaSet) shouldDelayRenewal(v *fsm.State, row fsm.Container, now int
 // that no other node can take is updated in place, so that a blocked drain does not block rollouts.
 func (s replicaSet) leavesNode(v *fsm.State, row fsm.Container) bool {
 	n, _ := v.Node(row.Node)
-	return isEvicted(v, s.service, row) && !(s.isBlocked(row) && s.service.Spec.MatchesNode(n))
+	return isEvicted(v, s.service, row) && !(s.isBlocked(row) && n.Matches(s.service.Spec))
 }
 
 // nextNode returns the node on which a replaced row restarts, and the reason.

@@ -256,7 +256,7 @@ func TestPlansConvergeToDesiredState(t *testing.T) {
 			for _, sv := range w.s.Services {
 				rows := w.s.Rows(sv.Name)
 				for _, r := range rows {
-					if n, _ := w.s.Node(r.Node); r.Build != sv.Newest().Build || !sv.Spec.MatchesNode(n) {
+					if n, _ := w.s.Node(r.Node); r.Build != sv.Newest().Build || !n.Matches(sv.Spec) {
 						return false
 					}
 				}

@@ -120,7 +120,7 @@ func placeVerification(v *fsm.State, sv fsm.Service, r fsm.BackupRecord, busy ma
 			compareBool(a.Impaired, b.Impaired),
 			compareBool(a.Leaving(), b.Leaving()),
 			compareBool(a.ID == owner.Node, b.ID == owner.Node),
-			compareBool(!revision.Spec.MatchesNode(a), !revision.Spec.MatchesNode(b)),
+			compareBool(!a.Matches(revision.Spec), !b.Matches(revision.Spec)),
 			compareBool(a.ID == r.Standby.Node, b.ID == r.Standby.Node),
 			compareBool(busy[a.ID], busy[b.ID]),
 		)

@@ -56,7 +56,7 @@ func standbyTarget(v *fsm.State, group []string, from string, now int64) string 
 		return []bool{
 			b.CopyFailure.Count >= maxTargetFailures && n.ID == b.FailedOn,
 			n.Drained(),
-			slices.ContainsFunc(users, func(s fsm.Spec) bool { return !s.MatchesNode(n) }),
+			slices.ContainsFunc(users, func(s fsm.Spec) bool { return !n.Matches(s) }),
 			n.ID != b.Standby.Node,
 			n.Impaired,
 			n.ID != b.FailedOn, // it has a part of the copy

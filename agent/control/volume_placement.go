@@ -273,7 +273,7 @@ func formerNodes(v *fsm.State, sv fsm.Service) (nodes []string, reason string) {
 	case volume == "": // caches and image VOLUMEs are worth returning to, but not worth waiting for
 		return slices.DeleteFunc(slices.Clone(sv.LastNodes), func(id string) bool {
 			n, _ := v.Node(id)
-			return !schedulable(n) || n.Impaired || !sv.Spec.MatchesNode(n)
+			return !schedulable(n) || n.Impaired || !n.Matches(sv.Spec)
 		}), ""
 	case len(sv.LastNodes) > 0:
 		nodes = slices.Clone(sv.LastNodes)

@@ -35,7 +35,7 @@ func databaseAdvice(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, now N
 	for _, a := range fsm.AttachedDatabases(v.ProjectServices(h.Project)...) {
 		remedy := fmt.Sprintf(", and keeps its data: no migration has run since deployment %d", to.Number)
 		if to.NextMigration != 0 {
-			command := a.RestoreCommand(now.timeBefore(to.NextMigration))
+			command := fsm.DatabaseRestoreCommand(a, now.timeBefore(to.NextMigration))
 			remedy = fmt.Sprintf(": '%s' returns it to before the migration, %s ago, and sets later writes aside",
 				command, FormatAge(now.since(to.NextMigration)))
 			if unchecked[a.Database] {

@@ -182,7 +182,7 @@ func (o *opener) lackingData(spec fsm.Spec) (lacking []string) {
 			at = o.choice.until.UTC().Format(time.RFC3339)
 		}
 		lacking = append(lacking, fmt.Sprintf("the attached database %s is in no volume of the project: "+
-			"get a copy with '%s --as NEW'", a.Database, a.RestoreCommand(at)))
+			"get a copy with '%s --as NEW'", a.Database, fsm.DatabaseRestoreCommand(a, at)))
 	}
 
 	return lacking

@@ -77,7 +77,7 @@ func mayRun(v *fsm.State, spec fsm.Spec, n fsm.Node) bool {
 			return v.SameLocation(r.Node, n.ID)
 		}
 	}
-	return n.Status != fsm.NodeDead && n.Status != fsm.NodeLeft && !n.Leaving() && spec.MatchesNode(n)
+	return n.Status != fsm.NodeDead && n.Status != fsm.NodeLeft && !n.Leaving() && n.Matches(spec)
 }
 
 // memoryOfOtherServices adds up their explicit limits by node, in MiB.

@@ -115,7 +115,7 @@ func (p *PreviewData) suitableNodes(v *fsm.State, specs []fsm.Spec) (nodes []str
 			return together[r.Key] && !v.SameLocation(cmp.Or(r.Node, r.Copy.To, n.ID), n.ID)
 		}
 		if n.Status == fsm.NodeAlive && !n.Leaving() && !slices.ContainsFunc(v.Volumes, elsewhere) &&
-			!slices.ContainsFunc(users, func(s fsm.Spec) bool { return !s.MatchesNode(n) }) {
+			!slices.ContainsFunc(users, func(s fsm.Spec) bool { return !n.Matches(s) }) {
 			nodes = append(nodes, n.ID)
 		}
 	}

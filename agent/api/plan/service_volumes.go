@@ -107,7 +107,7 @@ func replicaRoom(v *fsm.State, spec fsm.Spec) (room int, limited bool) {
 	used := slices.Collect(maps.Values(v.ReplicaNodes(sv)))
 	room = len(used)
 	for _, n := range v.Nodes {
-		if n.Status != fsm.NodeLeft && spec.MatchesNode(n) && !slices.Contains(used, n.ID) {
+		if n.Status != fsm.NodeLeft && n.Matches(spec) && !slices.Contains(used, n.ID) {
 			room++
 		}
 	}
@@ -123,7 +123,7 @@ func clusterVolumeWarning(before, after *fsm.State, spec fsm.Spec, r fsm.VolumeR
 	if had && wasSingle && !single {
 		return fmt.Sprintf("up to %d containers will write to it at once, which corrupts most databases", spec.Scale.Max)
 	}
-	if owner, known := after.Node(r.Node); known && !slices.ContainsFunc(after.Nodes, func(n fsm.Node) bool { return after.SameLocation(owner.ID, n.ID) && spec.MatchesNode(n) }) {
+	if owner, known := after.Node(r.Node); known && !slices.ContainsFunc(after.Nodes, func(n fsm.Node) bool { return after.SameLocation(owner.ID, n.ID) && n.Matches(spec) }) {
 		return fmt.Sprintf("%s lacks the labels under nodes:, but the containers run there until 'orchctl volume move %s NODE'", r.Node, r.Key)
 	}
 	return ""

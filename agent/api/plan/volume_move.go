@@ -137,7 +137,7 @@ func checkLabels(v *fsm.State, volume, node string) error {
 	n, _ := v.Node(node)
 	for _, user := range v.VolumeUsers(volume) {
 		sv, _ := v.Service(user)
-		if sv.Removing || sv.Spec.MatchesNode(n) {
+		if sv.Removing || n.Matches(sv.Spec) {
 			continue
 		}
 		var labels []string

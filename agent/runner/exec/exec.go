@@ -206,7 +206,7 @@ func stoppedRow(v *fsm.State, sv fsm.Service, number int, self string) (fsm.Cont
 		n, member := v.Node(id)
 		hasVolumes := !slices.ContainsFunc(owners, func(owner string) bool { return !v.SameLocation(owner, id) })
 		isUp := member && n.Status != fsm.NodeDead && n.Status != fsm.NodeLeft
-		if isUp && hasVolumes && (len(owners) > 0 || sv.Spec.MatchesNode(n)) {
+		if isUp && hasVolumes && (len(owners) > 0 || n.Matches(sv.Spec)) {
 			row.Node = id
 			return row, nil
 		}

@@ -325,7 +325,7 @@ func (p *restorePlan) checkContent(s exportedService) {
 		}
 	}
 
-	if !slices.ContainsFunc(p.before.Nodes, s.Spec.MatchesNode) {
+	if !slices.ContainsFunc(p.before.Nodes, func(n fsm.Node) bool { return n.Matches(s.Spec) }) {
 		var labels []string
 		for key, value := range s.Spec.Nodes {
 			labels = append(labels, key+"="+value)

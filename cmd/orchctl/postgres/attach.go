@@ -69,7 +69,7 @@ func (o *createOptions) chooseServices(p *installation) (services []string, err 
 }
 
 func attachRequest(database string, d driver, imageURL string, services ...string) api.EnvRequest {
-	hint := fsm.Attachment{Database: database}.RestoreCommand(fsm.RestoreTimePlaceholder)
+	hint := fsm.DatabaseRestoreCommand(fsm.Attachment{Database: database}, fsm.RestoreTimePlaceholder)
 	return api.EnvRequest{Services: services, Set: map[string]string{attachedVariable: d.url(imageURL)},
 		Attachment: fsm.Attachment{Database: database, Driver: string(d), RestoreHint: hint}}
 }
