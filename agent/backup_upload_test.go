@@ -16,6 +16,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/storage/restic"
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -40,10 +41,10 @@ func (tn *testNode) importOneFile(volume string) {
 	})
 }
 
-func (tn *testNode) declareBackup(volume string, keep fsm.Retention) {
+func (tn *testNode) declareBackup(volume string, keep appspec.Retention) {
 	tn.t.Helper()
-	spec := fsm.Spec{Name: volume, Image: "none", Routes: []string{"/" + volume}, Scale: fsm.Scale{Min: 1, Max: 1}}.WithDefaults()
-	spec.Volumes = []fsm.Volume{{Name: volume, Target: "/data", Scope: fsm.ScopeCluster, Backup: &fsm.Backup{Keep: keep}}}
+	spec := appspec.Spec{Name: volume, Image: "none", Routes: []string{"/" + volume}, Scale: appspec.Scale{Min: 1, Max: 1}}.WithDefaults()
+	spec.Volumes = []appspec.Volume{{Name: volume, Target: "/data", Scope: appspec.ScopeCluster, Backup: &appspec.Backup{Keep: keep}}}
 	if err := tn.Apply(tn.t.Context(), spec, api.ApplyOptions{Stopped: true}); err != nil {
 		tn.t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"orch/agent/api"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func (tn *testNode) waitForExport(old string) (id string) {
@@ -43,10 +43,10 @@ func TestOnlyNewRepositoriesGetExportsUnasked(t *testing.T) {
 
 func TestBackupRequestNamesTheVolumesOfItsPause(t *testing.T) {
 	t.Parallel()
-	node, spec := startCluster(t, "n1")[0], fsm.Spec{Name: "db", Image: "none", Scale: fsm.Scale{Min: 1, Max: 1}}.WithDefaults()
+	node, spec := startCluster(t, "n1")[0], appspec.Spec{Name: "db", Image: "none", Scale: appspec.Scale{Min: 1, Max: 1}}.WithDefaults()
 	for _, name := range []string{"data", "wal"} {
 		node.importOneFile(name)
-		spec.Volumes = append(spec.Volumes, fsm.Volume{Name: name, Target: "/" + name, Scope: fsm.ScopeCluster, Backup: &fsm.Backup{}})
+		spec.Volumes = append(spec.Volumes, appspec.Volume{Name: name, Target: "/" + name, Scope: appspec.ScopeCluster, Backup: &appspec.Backup{}})
 	}
 	if err := node.Apply(t.Context(), spec, api.ApplyOptions{Stopped: true}); err != nil {
 		t.Fatal(err)

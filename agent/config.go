@@ -27,7 +27,7 @@ import (
 	"orch/agent/host/systemd"
 	"orch/agent/network"
 	"orch/agent/ops/audit"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The default ports of a node, as listed in docs/reference.md.
@@ -79,11 +79,11 @@ type Config struct {
 	SnapshotEvery  time.Duration // snapshot-every
 	SnapshotKeep   int           // snapshot-keep: files
 
-	LogsKeep     fsm.Duration // logs-keep: 0 keeps none
-	LogsMaxSize  fsm.Size     // logs-max-size
-	StatsMaxSize fsm.Size     // stats-max-size
-	AuditKeep    fsm.Duration // audit-keep: 0 means 90 days
-	AuditMaxSize fsm.Size     // audit-max-size: empty means 128m
+	LogsKeep     appspec.Duration // logs-keep: 0 keeps none
+	LogsMaxSize  appspec.Size     // logs-max-size
+	StatsMaxSize appspec.Size     // stats-max-size
+	AuditKeep    appspec.Duration // audit-keep: 0 means 90 days
+	AuditMaxSize appspec.Size     // audit-max-size: empty means 128m
 
 	AdvertiseAddr string // advertise-addr: IP address that 1:1 NAT maps to Addr; empty for none
 
@@ -119,7 +119,7 @@ type Config struct {
 }
 
 // defaultStatsMaxSize also applies to a Config from before StatsMaxSize existed.
-const defaultStatsMaxSize fsm.Size = "200m"
+const defaultStatsMaxSize appspec.Size = "200m"
 
 // Default returns the configuration of a node that has the machine to itself.
 func Default() Config {
@@ -132,8 +132,8 @@ func Default() Config {
 		Socket: "/run/orchd/orchd.sock", SocketGroup: "orch", Engine: "docker",
 		Firewall: firewallAuto, Registries: registriesAuto, Profile: "lan",
 		MetricsAddr: fmt.Sprintf("127.0.0.1:%d", PortMetrics), SnapshotEvery: time.Hour, SnapshotKeep: 48,
-		LogsKeep: fsm.Duration(7 * 24 * time.Hour), LogsMaxSize: "1g", StatsMaxSize: defaultStatsMaxSize,
-		AuditKeep: fsm.Duration(audit.DefaultKeep), AuditMaxSize: fsm.Size(fmt.Sprint(audit.DefaultMaxSize)).Normalized(),
+		LogsKeep: appspec.Duration(7 * 24 * time.Hour), LogsMaxSize: "1g", StatsMaxSize: defaultStatsMaxSize,
+		AuditKeep: appspec.Duration(audit.DefaultKeep), AuditMaxSize: appspec.Size(fmt.Sprint(audit.DefaultMaxSize)).Normalized(),
 		Requests: defaultProxyConfig(),
 	}
 }

@@ -15,7 +15,7 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/cluster/datadir"
-	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -190,7 +190,7 @@ func (s *shop) churn(first, count int) {
 		s.must(err)
 		s.must(s.Apply(ctx, s.previewSpec(name), api.ApplyOptions{}))
 		jobs := s.spec("shop", "jobs-"+name, "")
-		jobs.Jobs = map[string]fsm.Job{"report": {Schedule: "0 0 1 1 *", Command: []string{"echo", "done"}}}
+		jobs.Jobs = map[string]appspec.Job{"report": {Schedule: "0 0 1 1 *", Command: []string{"echo", "done"}}}
 		s.must(s.Apply(ctx, jobs, api.ApplyOptions{}))
 		names = append(names, name)
 	}
@@ -219,10 +219,10 @@ func (s *shop) churn(first, count int) {
 }
 
 // previewSpec has a volume and a before command, and crashes at its first start.
-func (s *shop) previewSpec(name string) fsm.Spec {
+func (s *shop) previewSpec(name string) appspec.Spec {
 	spec := s.spec("shop-"+name, "web", name+"-shop.example.test")
 	volume := "shop-" + name + "-data"
-	spec.Volumes = []fsm.Volume{{Name: volume, Target: "/data"}}
+	spec.Volumes = []appspec.Volume{{Name: volume, Target: "/data"}}
 	spec.Separated.Volumes = map[string]string{"data": volume}
 	spec.Env["DATA"] = "/data"
 	spec.Command[2] = `[ -e $DATA/crashed ] || { : >$DATA/crashed; echo crash; exit 1; }; ` + spec.Command[2]

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"orch/agent/api"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // printPriority prints what the kernel applies to a container, with cgroup v1 or v2: whether it has less than
@@ -40,7 +40,7 @@ func TestLowPriorityOnDocker(t *testing.T) {
 	}
 	app := s.spec("shop", "app", "")
 	app.Resources.SwapMiB = 16
-	app.Jobs = map[string]fsm.Job{"report": {Schedule: "0 0 1 1 *", Command: printPriority}}
+	app.Jobs = map[string]appspec.Job{"report": {Schedule: "0 0 1 1 *", Command: printPriority}}
 	s.must(s.Apply(ctx, app, api.ApplyOptions{}))
 	want("a container", inContainer(app.Name), normal)
 	s.waitFor("it has a spare", func(context.Context) error { return unless(containers("created") != "") })
@@ -77,7 +77,7 @@ func TestLowPriorityOnDocker(t *testing.T) {
 	_, err = s.PutPreview(ctx, "shop", "a", api.PreviewRequest{})
 	s.must(err)
 	web := s.spec("shop-a", "web", "")
-	web.Resources.SwapMiB, web.Before = fsm.Unlimited, printPriority
+	web.Resources.SwapMiB, web.Before = appspec.Unlimited, printPriority
 	s.must(s.Apply(ctx, web, api.ApplyOptions{}))
 	want("a preview", inContainer(web.Name), preview)
 	var before strings.Builder

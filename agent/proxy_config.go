@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"orch/agent/host/handover"
-	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/proxy"
 )
 
@@ -143,7 +143,7 @@ func (c *ProxyConfig) validate(report func(flag, value, want string)) {
 
 	checkDuration := func(flag string, v, lowest, highest time.Duration) {
 		if v < lowest || v > highest {
-			report(flag, fsm.FormatDuration(v), fmt.Sprintf("expected %s to %s", fsm.FormatDuration(lowest), fsm.FormatDuration(highest)))
+			report(flag, appspec.FormatDuration(v), fmt.Sprintf("expected %s to %s", appspec.FormatDuration(lowest), appspec.FormatDuration(highest)))
 		}
 	}
 	checkDuration("hold", c.Hold, time.Millisecond, time.Minute)

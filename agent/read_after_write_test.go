@@ -8,6 +8,7 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -17,7 +18,7 @@ func TestFollowerReadsItsOwnWrites(t *testing.T) {
 	two := nodes[1]
 	applyAndRead := func(i int) error {
 		name := fmt.Sprintf("s%d", i)
-		if err := two.Apply(t.Context(), fsm.Spec{Name: name, Image: "none", Routes: []string{"/" + name}}.WithDefaults(), api.ApplyOptions{}); err != nil {
+		if err := two.Apply(t.Context(), appspec.Spec{Name: name, Image: "none", Routes: []string{"/" + name}}.WithDefaults(), api.ApplyOptions{}); err != nil {
 			return err
 		}
 		_, err := two.History(t.Context(), name)

@@ -17,6 +17,7 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -54,14 +55,15 @@ func (s *shop) must(err error) {
 }
 
 // spec returns a web server, which is private if it has no host.
-func (s *shop) spec(project, name, host string) fsm.Spec {
-	spec := fsm.Spec{
+func (s *shop) spec(project, name, host string) appspec.Spec {
+	spec := appspec.Spec{
 		Name: project + "-" + name, Project: project, Image: s.image, Hosts: strings.Fields(host), Private: host == "",
-		Separated: fsm.Separated{Services: map[string]string{name: project + "-" + name}},
+		Separated: appspec.Separated{Services: map[string]string{name: project + "-" + name}},
 		Command:   []string{"sh", "-c", "exec busybox httpd -f -p ${LISTEN:-8000} -h $WWW"}, ContainerPort: 8000,
-		Env: map[string]string{"WWW": "/"}, Health: fsm.Health{Path: "/index.html"},
-		Scale: fsm.Scale{Min: 1, Max: 1}, Resources: fsm.Resources{MemoryMiB: 32},
-		Rollout: fsm.Rollout{Steady: fsm.Duration(100 * time.Millisecond)}, Grace: fsm.Duration(time.Second),
+		Env: map[string]string{"WWW": "/"}, Health: appspec.Health{Path: "/index.html"},
+		Scale: appspec.Scale{Min: 1, Max: 1}, Resources: appspec.Resources{MemoryMiB: 32},
+		Rollout: appspec.Rollout{Steady: appspec.Duration(100 * time.Millisecond)},
+		Grace:   appspec.Duration(time.Second),
 	}
 	if s.cfg.Engine != "docker" {
 		spec.Env["WWW"] = filepath.Dir(s.cfg.DataDir)

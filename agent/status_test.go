@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -47,7 +47,7 @@ func TestLeaderReportsTheClusterTime(t *testing.T) {
 
 func TestEveryViewSaysWhyAServiceHasNoNode(t *testing.T) {
 	n := startCluster(t, "n1")[0]
-	spec := fsm.Spec{Name: "web", Image: "web:1", Nodes: map[string]string{"disk": "sdd"}}.WithDefaults()
+	spec := appspec.Spec{Name: "web", Image: "web:1", Nodes: map[string]string{"disk": "sdd"}}.WithDefaults()
 	if err := n.Apply(t.Context(), spec, api.ApplyOptions{}); err != nil {
 		t.Fatal(err)
 	}

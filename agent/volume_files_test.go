@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func (tn *testNode) importTree(volume string) {
@@ -95,8 +95,9 @@ func TestRestoredClusterDefaultsToItsOwnCopies(t *testing.T) {
 	request, old := existingRepository(t), startCluster(t, "n1")[0]
 	old.initBackups(request, "")
 	old.importOneFile("db")
-	spec := fsm.Spec{Name: "db", Project: "shop", Image: "none", Private: true, Scale: fsm.Scale{Min: 1, Max: 1}}.WithDefaults()
-	spec.Volumes = []fsm.Volume{{Name: "db", Target: "/data", Scope: fsm.ScopeCluster, Backup: &fsm.Backup{}}}
+	spec := appspec.Spec{Name: "db", Project: "shop", Image: "none", Private: true, Scale: appspec.Scale{Min: 1, Max: 1}}.WithDefaults()
+	spec.Volumes = []appspec.Volume{{Name: "db", Target: "/data", Scope: appspec.ScopeCluster,
+		Backup: &appspec.Backup{}}}
 	apply := func(tn *testNode) {
 		if err := tn.Apply(t.Context(), spec, api.ApplyOptions{Stopped: true}); err != nil {
 			t.Fatal(err)

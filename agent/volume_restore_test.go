@@ -12,6 +12,7 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // restoreVolume restores db through this node, and waits until the restore has ended.
@@ -80,14 +81,16 @@ func TestCheckpointIsStoredAndRestoredByName(t *testing.T) {
 	request, node := existingRepository(t), startCluster(t, "n1")[0]
 	node.initBackups(request, "")
 	node.importOneFile("db")
-	spec := fsm.Spec{Name: "db", Project: "shop", Image: "none", Private: true, Scale: fsm.Scale{Min: 1, Max: 1}}
-	spec.Volumes = []fsm.Volume{{Name: "db", Target: "/data", Scope: fsm.ScopeCluster, Backup: &fsm.Backup{Keep: "1"}}}
+	spec := appspec.Spec{Name: "db", Project: "shop", Image: "none", Private: true,
+		Scale: appspec.Scale{Min: 1, Max: 1}}
+	spec.Volumes = []appspec.Volume{{Name: "db", Target: "/data", Scope: appspec.ScopeCluster,
+		Backup: &appspec.Backup{Keep: "1"}}}
 	if err := node.Apply(t.Context(), spec.WithDefaults(), api.ApplyOptions{Stopped: true}); err != nil {
 		t.Fatal(err)
 	}
 	first := node.waitForBackups(1, "")[0].ID
 	begin := func() uint64 {
-		req := api.CheckpointRequest{Modes: map[string]string{"db": "required"}, Timeout: fsm.Duration(time.Hour)}
+		req := api.CheckpointRequest{Modes: map[string]string{"db": "required"}, Timeout: appspec.Duration(time.Hour)}
 		plan, err := node.BeginCheckpoint(t.Context(), "shop", req)
 		if err != nil {
 			t.Fatal(err)

@@ -2,57 +2,11 @@ package fsm
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
+
+	"orch/fsm/appspec"
 )
-
-const (
-	maxAliases  = 32
-	maxDNSLabel = 63
-)
-
-var aliasRE = regexp.MustCompile(`^[a-z0-9_]([a-z0-9._-]{0,251}[a-z0-9_])?$`)
-
-// ValidAlias reports whether a name has the form of a service's name or alias.
-func ValidAlias(name string) bool { return aliasRE.MatchString(name) }
-
-func (s Spec) checkAliases(check func(ok bool, key string, value any, want string)) {
-	check(len(s.Aliases) <= maxAliases, "aliases", len(s.Aliases), fmt.Sprintf("at most %d entries", maxAliases))
-	for i, alias := range s.Aliases {
-		key := fmt.Sprintf("aliases[%d]", i)
-		validLabels := !slices.ContainsFunc(strings.Split(alias, "."), func(label string) bool { return label == "" || len(label) > maxDNSLabel })
-		check(aliasRE.MatchString(alias) && validLabels, key, strconv.Quote(alias),
-			"a host name of lower-case letters, digits, dots, dashes and underscores, such as my_db")
-		check(alias != "localhost" && !strings.HasSuffix(alias, ".orch"), key, strconv.Quote(alias),
-			"a name other than localhost that does not end in .orch, which every name gets in addition")
-	}
-}
-
-// OwnNames returns the names by which the containers of its project reach a service: its name in
-// the cluster, its name in the project's file if that was separated, and its aliases.
-func (s Spec) OwnNames() []string {
-	names := []string{s.Name}
-	for _, plain := range sortedKeys(s.Separated.Services) {
-		if s.Separated.Services[plain] == s.Name {
-			names = append(names, plain)
-		}
-	}
-	return append(names, s.Aliases...)
-}
-
-// HostnameIsOwnName reports whether the host name of the containers is a name of their service. In
-// such a container, that name means the container itself, as it does under Docker Compose.
-func (s Spec) HostnameIsOwnName() bool {
-	return s.Hostname != "" && slices.Contains(s.OwnNames(), strings.ToLower(s.Hostname))
-}
-
-// ResolvesOtherProjectsByDNS reports whether /etc/hosts in the containers omits the plain names of
-// other projects' services, so that an alias which their own project adds later takes effect.
-func (s Spec) ResolvesOtherProjectsByDNS() bool {
-	return s.Project != "" && s.DefaultsLevel >= ComposeLevel
-}
 
 // AliasOwner returns the service that a name leads to as an alias, in a container of the spec from.
 // It returns "" if the name is no alias there, or if a service's name takes precedence. The order is:
@@ -62,7 +16,7 @@ func (s Spec) ResolvesOtherProjectsByDNS() bool {
 //  3. the names of other projects' services;
 //  4. an alias that only one service of another open project has, unless it has a dot and might
 //     hide a public name.
-func (s *State) AliasOwner(from Spec, name string) string {
+func (s *State) AliasOwner(from appspec.Spec, name string) string {
 	named, isService := s.Service(name)
 	isOwnService := isService && !named.Removing && named.Spec.Project == from.Project
 	if _, separated := from.Separated.Services[name]; separated || isOwnService {
@@ -96,8 +50,8 @@ func (s *State) AliasOwner(from Spec, name string) string {
 
 // checkAliasClashes returns an error if a name would lead to two services of one project. Services
 // without a project count as one project.
-func (s *State) checkAliasClashes(spec Spec) error {
-	if s.AtLevel() < ComposeLevel {
+func (s *State) checkAliasClashes(spec appspec.Spec) error {
+	if s.AtLevel() < appspec.ComposeLevel {
 		return nil
 	}
 
@@ -128,9 +82,10 @@ func (s *State) checkAliasClashes(spec Spec) error {
 
 // withoutTakenAliases returns the spec of a rollback without the aliases that other services have
 // taken since.
-func (s *State) withoutTakenAliases(target Spec) Spec {
+func (s *State) withoutTakenAliases(target appspec.Spec) appspec.Spec {
 	target.Aliases = filter(target.Aliases, func(alias string) bool {
-		return s.checkAliasClashes(Spec{Name: target.Name, Project: target.Project, Aliases: []string{alias}}) == nil
+		return s.checkAliasClashes(appspec.Spec{Name: target.Name, Project: target.Project,
+			Aliases: []string{alias}}) == nil
 	})
 	return target
 }

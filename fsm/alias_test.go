@@ -2,24 +2,13 @@ package fsm
 
 import (
 	"slices"
-	"strings"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 func putWithAliases(project, name string, aliases ...string) PutService {
-	return PutService{Spec: Spec{Name: name, Image: "x", Project: project, Private: true, Aliases: aliases}.WithDefaults()}
-}
-
-func TestAliasesAreValidated(t *testing.T) {
-	for alias, valid := range map[string]bool{
-		"my_db": true, "db.internal": true, "_x": true,
-		"DB": false, "a..b": false, "a.": false, "localhost": false, "db.orch": false, strings.Repeat("a", 64): false,
-	} {
-		spec := Spec{Name: "db", Image: "x", Private: true, Aliases: []string{alias}}.WithDefaults()
-		if err := spec.Validate(); (err == nil) != valid {
-			t.Errorf("alias %q: error = %v, want valid = %t", alias, err, valid)
-		}
-	}
+	return PutService{Spec: appspec.Spec{Name: name, Image: "x", Project: project, Private: true, Aliases: aliases}.WithDefaults()}
 }
 
 func TestAliasOwner(t *testing.T) {
@@ -37,11 +26,12 @@ func TestAliasOwner(t *testing.T) {
 		{"shop", "cache", "redis"}, {"shop", "both", "redis"}, {"shop", "my_db", "mysql"}, {"shop", "db.example.com", ""},
 		{"", "both", ""}, {"", "cache", ""}, {"", "api.example.com", "plain"}, {"blog", "api.example.com", ""},
 	} {
-		if got := s.AliasOwner(Spec{Project: c.project}, c.name); got != c.want {
+		if got := s.AliasOwner(appspec.Spec{Project: c.project}, c.name); got != c.want {
 			t.Errorf("alias %s in project %q leads to %q, want %q", c.name, c.project, got, c.want)
 		}
 	}
-	separated := Spec{Project: "wiki", Separated: Separated{Services: map[string]string{"my_db": "wiki-db"}}}
+	separated := appspec.Spec{Project: "wiki",
+		Separated: appspec.Separated{Services: map[string]string{"my_db": "wiki-db"}}}
 	if got := s.AliasOwner(separated, "my_db"); got != "" {
 		t.Errorf("a separated name leads to %s, want no other project's service", got)
 	}

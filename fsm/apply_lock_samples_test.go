@@ -1,10 +1,12 @@
 package fsm
 
+import "orch/fsm/appspec"
+
 func applyLockSamples() map[string]Command {
 	return map[string]Command{
 		"230-lock-project":             LockProject{Project: "shop", ID: "A1", Renew: true, By: "ci"},
 		"231-unlock-project":           UnlockProject{Project: "shop", ID: "A1", By: "ci"},
-		"05-put-service-start-pending": PutService{Spec: Spec{Name: "web", Image: "web:1"}, Stopped: true, StartPending: true},
+		"05-put-service-start-pending": PutService{Spec: appspec.Spec{Name: "web", Image: "web:1"}, Stopped: true, StartPending: true},
 		"27-stop-service-if-pending":   StopService{Service: "web", IfPending: true},
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 	"unicode/utf8"
+
+	"orch/fsm/appspec"
 )
 
 // mustApply applies a command that must succeed, and checks the invariants.
@@ -31,7 +33,7 @@ func twoNodeCluster(t testing.TB) *State {
 		addr := fmt.Sprintf("10.0.0.%d", i+1)
 		s = mustApply(t, s, PutNode{Node: Node{ID: id, Addr: addr, RaftAddr: addr + ":7481", APIAddr: addr + ":7480"}})
 	}
-	s = mustApply(t, s, PutService{Spec: Spec{Name: "acts", Image: "acts:1"}.WithDefaults()})
+	s = mustApply(t, s, PutService{Spec: appspec.Spec{Name: "acts", Image: "acts:1"}.WithDefaults()})
 	for i, id := range []string{"n1", "n2"} {
 		s = mustApply(t, s, Place{Service: "acts", Number: i + 1, Node: id, Port: 8000 + i})
 		s = mustApply(t, s, Observe{Node: id, Service: "acts", Number: i + 1, Generation: 1, Phase: Running})
@@ -65,7 +67,7 @@ func TestRefusedCommandsChangeNothing(t *testing.T) {
 		s = mustApply(t, s, PutNode{Node: Node{ID: n.id, RaftAddr: n.at + ":1", APIAddr: n.at + ":2"}})
 		s = mustApply(t, s, SetNodeStatus{ID: n.id, Seen: s.Applied, Status: n.then})
 	}
-	s = mustApply(t, s, PutService{Spec: Spec{Name: "old", Image: "old"}.WithDefaults()})
+	s = mustApply(t, s, PutService{Spec: appspec.Spec{Name: "old", Image: "old"}.WithDefaults()})
 	s = mustApply(t, s, Place{Service: "old", Number: 1, Node: "n1", Port: 8100})
 	s = mustApply(t, s, RemoveService{Name: "old"})
 	s = mustApply(t, s, Place{Service: "acts", Number: 4, Node: "n2", Port: 8003})
@@ -113,7 +115,7 @@ func TestRefusedCommandsChangeNothing(t *testing.T) {
 		{"a row on a dead node", Place{Service: "acts", Number: 3, Node: "n5", Port: 8005}, ErrNodeDown},
 		{"a row on a node that left", Relaunch{Row: r.Row(), Node: "n7", Port: 8000}, ErrNodeDown},
 		{"port 0", Relaunch{Row: r.Row(), Node: "n1", Port: 0}, ErrOutOfRange},
-		{"a stale spec", PutService{Spec: Spec{Name: "acts", Image: "acts:0"}, Seen: 1}, ErrStale},
+		{"a stale spec", PutService{Spec: appspec.Spec{Name: "acts", Image: "acts:0"}, Seen: 1}, ErrStale},
 		{"negative replicas", Decide{Service: "acts", Seen: s.Applied, Decision: Decision{Desired: -1}}, ErrOutOfRange},
 		{"a decision on an unknown service", Decide{Service: "none"}, ErrNoSuchService},
 		{"fewer replicas than the minimum", ManualScale{Service: "acts", Count: -1}, ErrOutOfRange},
@@ -279,13 +281,13 @@ func TestLoadIsSummedAcrossReports(t *testing.T) {
 func TestRecreatedServiceDoesNotReuseTurns(t *testing.T) {
 	s := twoNodeCluster(t)
 	for _, name := range []string{"a", "b"} {
-		s = mustApply(t, s, PutService{Spec: Spec{Name: name, Image: "x"}.WithDefaults()})
+		s = mustApply(t, s, PutService{Spec: appspec.Spec{Name: name, Image: "x"}.WithDefaults()})
 		s = mustApply(t, s, TakeTurns{Service: name, Node: "n1", Epoch: 1, Seq: 1, Count: 30})
 	}
 	s = mustApply(t, s, TakeTurns{Service: "a", Node: "n1", Epoch: 1, Seq: 2, Count: 30})
 	s = mustApply(t, s, RemoveService{Name: "a"})
 	s = mustApply(t, s, RemoveService{Name: "b"})
-	s = mustApply(t, s, PutService{Spec: Spec{Name: "a", Image: "x"}.WithDefaults()})
+	s = mustApply(t, s, PutService{Spec: appspec.Spec{Name: "a", Image: "x"}.WithDefaults()})
 	if _, from, err := Apply(s, s.Applied+1, 1, s.Stamp, TakeTurns{Service: "a", Node: "n1", Epoch: 1, Seq: 1, Count: 1}); err != nil || from != uint64(60) {
 		t.Errorf("first turn of the recreated service = %v, %v; want 60", from, err)
 	}

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"orch/fsm/appspec"
 )
 
 // The kinds of event with which the leader ends an 'apply --atomic' that has not succeeded.
@@ -53,7 +55,7 @@ func (d Deployment) atomicFailure() string {
 	late := slices.Concat(d.servicesWith(Rolling), d.Request.Remaining)
 	return fmt.Sprintf("the update of %s did not finish within --wait %s",
 		strings.Join(slices.Compact(slices.Sorted(slices.Values(late))), ", "),
-		FormatDuration(time.Duration(d.Request.Wait)))
+		appspec.FormatDuration(time.Duration(d.Request.Wait)))
 }
 
 // AtomicDue reports whether FinishAtomic is due for a project. A rollback waits for the project's lock: its holder

@@ -4,10 +4,12 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"orch/fsm/appspec"
 )
 
 var atomicRequest = DeploymentRequest{ID: "r1", Command: CommandApply, Subject: "Add a cart", Atomic: true,
-	Wait: Duration(time.Minute), Migrates: true}
+	Wait: appspec.Duration(time.Minute), Migrates: true}
 
 func atomicSamples() map[string]Command {
 	return map[string]Command{
@@ -23,7 +25,7 @@ func atomicSnapshot() *State {
 		Histories: []ProjectHistory{{Project: "shop", Deployments: []Deployment{deployment}}}}
 }
 
-func newAtomicShop(t *testing.T, more ...Spec) *shopCluster {
+func newAtomicShop(t *testing.T, more ...appspec.Spec) *shopCluster {
 	c := newShop(t, append(more, shopService("worker", 1))...)
 	c.do(SetLevel{Level: IntegrityLevel, Seen: c.Applied})
 	return c
@@ -48,7 +50,7 @@ func TestAtomicRollbackWaitsForTheLockAndEndsTheApply(t *testing.T) {
 	c := newAtomicShop(t)
 	first := atomicRequest
 	first.Remaining = []string{"cache"}
-	first.Wait = Duration(time.Hour)
+	first.Wait = appspec.Duration(time.Hour)
 	c.do(LockProject{Project: "shop", ID: "l1"}, PutService{Spec: shopService("worker", 2), Deployment: &first},
 		PutService{Spec: shopWeb(2), Deployment: &first})
 	c.fail("web")

@@ -4,18 +4,20 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 // attach returns the command that gives services the variable TOKEN with sampleAttachment.
 func (c *shopCluster) attach(value string, services ...string) SetEnv {
 	command := c.setEnv(value, services...)
 	for i := range command.Services {
-		command.Services[i].Attachments = map[string]Attachment{"TOKEN": sampleAttachment}
+		command.Services[i].Attachments = map[string]appspec.Attachment{"TOKEN": sampleAttachment}
 	}
 	return command
 }
 
-func (c *shopCluster) wantAttachment(want Attachment, service string) {
+func (c *shopCluster) wantAttachment(want appspec.Attachment, service string) {
 	c.t.Helper()
 	if got := c.service(service).Spec.EnvSet["TOKEN"].Attachment; got != want {
 		c.t.Fatalf("attachment of %s = %+v, want %+v", service, got, want)
@@ -37,7 +39,7 @@ func TestAttachmentKeepsTheContainersAndLastsAsLongAsTheValue(t *testing.T) {
 	c.do(c.rollBackTo(1))
 	c.wantAttachment(sampleAttachment, "web")
 	c.do(c.setEnv("other", "web"))
-	c.wantAttachment(Attachment{}, "web")
+	c.wantAttachment(appspec.Attachment{}, "web")
 }
 
 func TestFailedRolloutKeepsTheNewURLOfAnAttachedDatabase(t *testing.T) {
@@ -80,7 +82,7 @@ func TestFailedRolloutUndoesTheFirstAttachment(t *testing.T) {
 	c.do(c.attach("url", "web"))
 	c.rollOut()
 	otherDriver := c.setEnv("url?for=pgx", "web")
-	otherDriver.Services[0].Attachments = map[string]Attachment{
+	otherDriver.Services[0].Attachments = map[string]appspec.Attachment{
 		"TOKEN": {Database: "shop", Driver: "pgx", RestoreHint: sampleAttachment.RestoreHint}}
 	c.do(otherDriver)
 	c.fail("web")
@@ -90,7 +92,7 @@ func TestFailedRolloutUndoesTheFirstAttachment(t *testing.T) {
 
 func TestInvalidAttachmentIsRefused(t *testing.T) {
 	c, hint := newShop(t), sampleAttachment.RestoreHint
-	for _, a := range []Attachment{
+	for _, a := range []appspec.Attachment{
 		{RestoreHint: hint},
 		{Database: "shop\x1b[2J", RestoreHint: hint},
 		{Database: strings.Repeat("x", 64), RestoreHint: hint},
@@ -105,7 +107,7 @@ func TestInvalidAttachmentIsRefused(t *testing.T) {
 		command.Services[0].Attachments["TOKEN"] = a
 		c.wantRefused(command, ErrOutOfRange, "attachment.")
 		spec := shopWeb(1)
-		spec.EnvSet = map[string]SetVariable{"TOKEN": {Value: "url", Attachment: a}}
+		spec.EnvSet = map[string]appspec.SetVariable{"TOKEN": {Value: "url", Attachment: a}}
 		if err := spec.Validate(); err == nil || !strings.Contains(err.Error(), "invalid attachment") {
 			t.Errorf("spec with %+v: error = %v, want an invalid attachment", a, err)
 		}

@@ -3,6 +3,8 @@ package fsm
 import (
 	"cmp"
 	"slices"
+
+	"orch/fsm/appspec"
 )
 
 // BackupRecord is the state of the copies and backups of one volume.
@@ -88,12 +90,12 @@ func (d *draft) editBackup(key string) *BackupRecord {
 
 // BackupOwner returns the first service that declares a backup for the volume with that key, and
 // the volume as it declares it.
-func (s *State) BackupOwner(key string) (Service, Volume, bool) {
-	name, _, _ := ParseVolumeKey(key)
+func (s *State) BackupOwner(key string) (Service, appspec.Volume, bool) {
+	name, _, _ := appspec.ParseVolumeKey(key)
 	for _, sv := range s.Services {
 		if v, ok := sv.Spec.Volume(name); ok && v.Backup != nil && !sv.Removing {
 			return sv, v, true
 		}
 	}
-	return Service{}, Volume{}, false
+	return Service{}, appspec.Volume{}, false
 }

@@ -12,3 +12,6 @@ func (s *State) DumpRows(key string) []Container {
 		return mounts && row.Desired == Running && row.Observed == Running && sv.IsReady(row)
 	})
 }
+
+// DumpFile is the name of the only file in the copy of a dump.
+const DumpFile = "dump"

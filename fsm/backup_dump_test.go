@@ -1,10 +1,15 @@
 package fsm
 
-import "testing"
+import (
+	"testing"
+
+	"orch/fsm/appspec"
+)
 
 func TestDumpWaitsForAReadyContainer(t *testing.T) {
-	spec := Spec{Name: "db", Ready: &Probe{Path: "/primary"},
-		Volumes: []Volume{{Name: "data", Scope: ScopeReplica, Backup: &Backup{Dump: []string{"dump"}}}}}
+	spec := appspec.Spec{Name: "db", Ready: &appspec.Probe{Path: "/primary"},
+		Volumes: []appspec.Volume{{Name: "data", Scope: appspec.ScopeReplica,
+			Backup: &appspec.Backup{Dump: []string{"dump"}}}}}
 	s := &State{Services: []Service{{Name: "db", Spec: spec, Revisions: []Revision{{Number: 1, Build: 1, Spec: spec}}}}}
 	for number := 1; number <= 2; number++ {
 		s.Containers = append(s.Containers, Container{Service: "db", Number: number, Build: 1, Status: true, Desired: Running, Observed: Running})

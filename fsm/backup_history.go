@@ -1,5 +1,7 @@
 package fsm
 
+import "orch/fsm/appspec"
+
 // BackupHistory is what the cluster remembers of a volume's backups. The repository has the list.
 type BackupHistory struct {
 	Newest  StoredBackup  `json:"newest,omitzero"`
@@ -10,7 +12,7 @@ type BackupHistory struct {
 	// of a removed volume that had the same name.
 	Series uint64 `json:"series,omitempty"`
 	// Keep is the retention under which Newest was stored. It outlives the service that declared it.
-	Keep Retention `json:"keep,omitempty" level:"18"`
+	Keep appspec.Retention `json:"keep,omitempty" level:"18"`
 	// ReadBack is the state of the regular reading of the newest backup.
 	ReadBack ReadBack `json:"read_back,omitzero" level:"20"`
 }

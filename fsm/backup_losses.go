@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"orch/fsm/appspec"
 )
 
 // BackupLosses says which protection volumes lose when the state becomes after. The sentences are
@@ -11,7 +13,7 @@ import (
 func (s *State) BackupLosses(after *State) (losses []string) {
 	var names []string
 	for _, sv := range slices.Concat(s.Services, after.Services) {
-		for _, v := range filter(sv.Spec.Volumes, func(v Volume) bool { return v.Backup != nil }) {
+		for _, v := range filter(sv.Spec.Volumes, func(v appspec.Volume) bool { return v.Backup != nil }) {
 			names = append(names, v.Name)
 		}
 	}
@@ -28,13 +30,13 @@ func (s *State) BackupLosses(after *State) (losses []string) {
 			continue
 		}
 
-		if keep := s.currentRetention(name); now.Backup.Keep.keepsLess(keep) {
-			add("keep of volume %s goes from %s to %s, so its backups beyond that are deleted", name, keep, cmp.Or(now.Backup.Keep, defaultRetention))
+		if keep := s.currentRetention(name); now.Backup.Keep.KeepsLess(keep) {
+			add("keep of volume %s goes from %s to %s, so its backups beyond that are deleted", name, keep, cmp.Or(now.Backup.Keep, appspec.DefaultRetention))
 		} else if keep == "" && s.AtLevel() >= ProjectLevel && s.hasStoredBackup(name) { // an earlier release did not record its keep
-			add("volume %s has earlier backups, and those beyond keep %s are deleted", name, cmp.Or(now.Backup.Keep, defaultRetention))
+			add("volume %s has earlier backups, and those beyond keep %s are deleted", name, cmp.Or(now.Backup.Keep, appspec.DefaultRetention))
 		}
 
-		if had && was.Backup.Method() != StandbyDump && now.Backup.Method() == StandbyDump {
+		if had && was.Backup.Method() != appspec.StandbyDump && now.Backup.Method() == appspec.StandbyDump {
 			add("the standby copy of volume %s is deleted after the first dump, which you have to load yourself to restore it", name)
 		}
 		if s.WantedLease(name) != 0 && after.WantedLease(name) == 0 {
@@ -52,7 +54,7 @@ func (s *State) hasStoredBackup(volume string) bool {
 // standbyOutcome says what the leader does with the standby copy of a volume that has no backup.
 func (s *State) standbyOutcome(volume string) string {
 	for _, sv := range s.Services {
-		if v, mounted := sv.Spec.Volume(volume); mounted && !sv.Removing && !v.perNode() {
+		if v, mounted := sv.Spec.Volume(volume); mounted && !sv.Removing && !v.PerNode() {
 			return "deleted"
 		}
 	}
@@ -61,9 +63,9 @@ func (s *State) standbyOutcome(volume string) string {
 
 // currentRetention returns the keep of a volume, or else the one under which its newest backup was
 // stored. It is empty if there is neither.
-func (s *State) currentRetention(volume string) (keep Retention) {
+func (s *State) currentRetention(volume string) (keep appspec.Retention) {
 	if _, v, declared := s.BackupOwner(volume); declared {
-		return cmp.Or(v.Backup.Keep, defaultRetention)
+		return cmp.Or(v.Backup.Keep, appspec.DefaultRetention)
 	}
 	var newest int64
 	for _, b := range s.Backups {
@@ -72,12 +74,4 @@ func (s *State) currentRetention(volume string) (keep Retention) {
 		}
 	}
 	return keep
-}
-
-// keepsLess reports whether r may delete a backup that old keeps. A number and an age cannot be
-// compared, so a change between them may.
-func (r Retention) keepsLess(old Retention) bool {
-	count, age, _ := r.parse()
-	oldCount, oldAge, _ := old.parse()
-	return old != "" && oldCount != 1 && (count < oldCount || age < oldAge)
 }

@@ -5,15 +5,13 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"time"
+
+	"orch/fsm/appspec"
 )
 
 const (
 	// ExportKey stands for the export where a read-back takes the key of a volume. No volume can have it.
 	ExportKey = "the export"
-
-	readBackOff     = "off"
-	defaultReadBack = 7 * 24 * time.Hour
-	maxReadBack     = 365 * 24 * time.Hour
 )
 
 // ReadBack is the state of the regular reading of a volume's newest backup, or of the newest export.
@@ -42,23 +40,6 @@ type ReadBackRun struct {
 	// Suspect is the backup to read. Empty means the newest.
 	Suspect   string `json:"suspect,omitempty"`
 	Requested bool   `json:"requested,omitempty"`
-}
-
-// readBackInterval returns 0 for "off", and for a value that is no duration.
-func (b Backup) readBackInterval() time.Duration {
-	if b.ReadBack == "" {
-		return defaultReadBack
-	}
-	var interval Duration
-	if interval.UnmarshalText([]byte(b.ReadBack)) != nil {
-		return 0
-	}
-	return time.Duration(interval)
-}
-
-func (b Backup) hasValidReadBack() bool {
-	interval := b.readBackInterval()
-	return b.ReadBack == readBackOff || (interval >= minBackupInterval && interval <= maxReadBack)
 }
 
 // ReadBackKeys returns the keys that have something in the repository, including ExportKey.
@@ -116,7 +97,7 @@ func (s *State) ReadBackInterval(key string) time.Duration {
 	if !declared || sv.Spec.Verifies(key) {
 		return 0
 	}
-	return v.Backup.readBackInterval()
+	return v.Backup.ReadBackInterval()
 }
 
 // exportReadBackInterval is the shortest of the volumes' intervals, because the export has no spec.
@@ -128,13 +109,13 @@ func (s *State) exportReadBackInterval() (shortest time.Duration) {
 				continue
 			}
 			declared = true
-			if interval := v.Backup.readBackInterval(); interval != 0 {
+			if interval := v.Backup.ReadBackInterval(); interval != 0 {
 				shortest = min(interval, cmp.Or(shortest, interval))
 			}
 		}
 	}
 	if !declared {
-		return defaultReadBack
+		return appspec.DefaultReadBack
 	}
 	return shortest
 }
@@ -150,7 +131,7 @@ func (s *State) ReadBackDue(key string) (due int64, scheduled bool) {
 		return state.Passed + interval.Milliseconds(), true
 	}
 	hash := sha256.Sum256([]byte(s.ClusterID + key))
-	delay := binary.BigEndian.Uint64(hash[:]) % uint64(min(interval, defaultReadBack))
+	delay := binary.BigEndian.Uint64(hash[:]) % uint64(min(interval, appspec.DefaultReadBack))
 	return state.Since + time.Duration(delay).Milliseconds(), true
 }
 

@@ -4,13 +4,16 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"orch/fsm/appspec"
 )
 
-func readBackSpec(values ...string) Spec {
-	spec := Spec{Name: "db", Image: "db:1"}
+func readBackSpec(values ...string) appspec.Spec {
+	spec := appspec.Spec{Name: "db", Image: "db:1"}
 	for i, value := range values {
 		name := fmt.Sprint("v", i)
-		spec.Volumes = append(spec.Volumes, Volume{Name: name, Target: "/" + name, Backup: &Backup{ReadBack: value}})
+		spec.Volumes = append(spec.Volumes, appspec.Volume{Name: name, Target: "/" + name,
+			Backup: &appspec.Backup{ReadBack: value}})
 	}
 	return spec
 }
@@ -47,20 +50,9 @@ func readBackState(values ...string) *State {
 	}
 }
 
-func TestReadBackIsADurationOrOff(t *testing.T) {
-	for value, valid := range map[string]bool{
-		"": true, "off": true, "7d": true, "36h": true, "365d": true,
-		"0": false, "7": false, "-1h": false, "1s": false, "366d": false, "false": false,
-	} {
-		if err := readBackSpec(value).WithDefaults().Validate(); (err == nil) != valid {
-			t.Errorf("read_back %q: %v, want valid = %t", value, err, valid)
-		}
-	}
-}
-
 func TestExportIsReadBackAtTheShortestInterval(t *testing.T) {
 	for want, values := range map[string][]string{"7d": nil, "0s": {"off", "off"}, "30d": {"90d", "30d", "off"}} {
-		if got := FormatDuration(readBackState(values...).ReadBackInterval(ExportKey)); got != want {
+		if got := appspec.FormatDuration(readBackState(values...).ReadBackInterval(ExportKey)); got != want {
 			t.Errorf("with %q: %s, want %s", values, got, want)
 		}
 	}

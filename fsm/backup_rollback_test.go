@@ -8,23 +8,26 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"orch/fsm/appspec"
 )
 
-func databaseSpec(volumes ...Volume) Spec {
+func databaseSpec(volumes ...appspec.Volume) appspec.Spec {
 	for i := range volumes {
 		volumes[i].Target = "/" + volumes[i].Name
 		if volumes[i].Scope == "" {
-			volumes[i].Scope = ScopeCluster
+			volumes[i].Scope = appspec.ScopeCluster
 		}
 	}
-	return Spec{Name: "db", Image: "db:1", Private: true, Scale: Scale{Max: 1}, Volumes: volumes}.WithDefaults()
+	return appspec.Spec{Name: "db", Image: "db:1", Private: true, Scale: appspec.Scale{Max: 1},
+		Volumes: volumes}.WithDefaults()
 }
 
-func keeping(name string, keep Retention) Volume {
-	return Volume{Name: name, Backup: &Backup{Keep: keep}}
+func keeping(name string, keep appspec.Retention) appspec.Volume {
+	return appspec.Volume{Name: name, Backup: &appspec.Backup{Keep: keep}}
 }
 
-func putAll(t *testing.T, s *State, specs ...Spec) *State {
+func putAll(t *testing.T, s *State, specs ...appspec.Spec) *State {
 	t.Helper()
 	for _, spec := range specs {
 		s = mustApply(t, s, PutService{Spec: spec})
@@ -33,7 +36,7 @@ func putAll(t *testing.T, s *State, specs ...Spec) *State {
 }
 
 // afterRollback applies the specs, rolls back to the first, and returns the service's spec.
-func afterRollback(t *testing.T, level int, automatic bool, specs ...Spec) Spec {
+func afterRollback(t *testing.T, level int, automatic bool, specs ...appspec.Spec) appspec.Spec {
 	t.Helper()
 	s := putAll(t, threeNodes(t, level), specs...)
 	sv, _ := s.Service("db")
@@ -45,32 +48,37 @@ func afterRollback(t *testing.T, level int, automatic bool, specs ...Spec) Spec 
 }
 
 func TestRollbackKeepsTheCurrentBackup(t *testing.T) {
-	plain, restored := Volume{Name: "a"}, Volume{Name: "a", Backup: &Backup{}, IfLost: IfLostRestore, RestoreAfter: 60e9}
-	stopping := func(name string) Volume { return Volume{Name: name, Backup: &Backup{Quiesce: QuiesceStop}} }
+	plain, restored := appspec.Volume{Name: "a"}, appspec.Volume{Name: "a", Backup: &appspec.Backup{}, IfLost: appspec.IfLostRestore, RestoreAfter: 60e9}
+	stopping := func(name string) appspec.Volume {
+		return appspec.Volume{Name: name, Backup: &appspec.Backup{Quiesce: appspec.QuiesceStop}}
+	}
 	for name, c := range map[string]struct {
-		revisions [][]Volume
-		want      []Volume
+		revisions [][]appspec.Volume
+		want      []appspec.Volume
 	}{
-		"keep was raised":        {[][]Volume{{keeping("a", "1")}, {keeping("a", "50")}}, []Volume{keeping("a", "50")}},
-		"backup was added":       {[][]Volume{{plain}, {restored}}, []Volume{restored}},
-		"backup was removed":     {[][]Volume{{restored}, {plain}}, []Volume{plain}},
-		"scope was changed":      {[][]Volume{{{Name: "a", Scope: ScopeNode}}, {restored}}, []Volume{restored}},
-		"volume was renamed":     {[][]Volume{{keeping("a", "1")}, {keeping("a", "50")}, {keeping("b", "2")}}, []Volume{keeping("a", "50")}},
-		"another quiesce":        {[][]Volume{{keeping("b", ""), plain}, {stopping("a")}}, []Volume{stopping("b"), stopping("a")}},
-		"one cannot be restored": {[][]Volume{{plain, {Name: "b"}}, {restored}}, []Volume{keeping("a", ""), {Name: "b"}}},
+		"keep was raised": {[][]appspec.Volume{{keeping("a", "1")}, {keeping("a", "50")}},
+			[]appspec.Volume{keeping("a", "50")}},
+		"backup was added":   {[][]appspec.Volume{{plain}, {restored}}, []appspec.Volume{restored}},
+		"backup was removed": {[][]appspec.Volume{{restored}, {plain}}, []appspec.Volume{plain}},
+		"scope was changed": {[][]appspec.Volume{{{Name: "a", Scope: appspec.ScopeNode}}, {restored}},
+			[]appspec.Volume{restored}},
+		"volume was renamed":     {[][]appspec.Volume{{keeping("a", "1")}, {keeping("a", "50")}, {keeping("b", "2")}}, []appspec.Volume{keeping("a", "50")}},
+		"another quiesce":        {[][]appspec.Volume{{keeping("b", ""), plain}, {stopping("a")}}, []appspec.Volume{stopping("b"), stopping("a")}},
+		"one cannot be restored": {[][]appspec.Volume{{plain, {Name: "b"}}, {restored}}, []appspec.Volume{keeping("a", ""), {Name: "b"}}},
 	} {
-		var specs []Spec
+		var specs []appspec.Spec
 		for _, volumes := range c.revisions {
 			specs = append(specs, databaseSpec(volumes...))
 		}
 		for _, automatic := range []bool{false, true} {
-			if got, want := afterRollback(t, ProjectLevel, automatic, specs...), databaseSpec(c.want...); !SameSpec(got, want) {
+			if got, want := afterRollback(t, ProjectLevel, automatic, specs...), databaseSpec(c.want...); !appspec.SameSpec(got, want) {
 				t.Errorf("%s: volumes = %+v, want %+v", name, got.Volumes, want.Volumes)
 			}
 		}
 	}
 	first := databaseSpec(keeping("a", "1"))
-	if got := afterRollback(t, ProjectLevel-1, false, first, databaseSpec(keeping("a", "50"))); !SameSpec(got, first) {
+	if got := afterRollback(t, ProjectLevel-1, false, first, databaseSpec(keeping("a", "50"))); !appspec.SameSpec(got,
+		first) {
 		t.Errorf("below level 18, keep = %s, want the released result 1", got.Volumes[0].Backup.Keep)
 	}
 }
@@ -84,9 +92,9 @@ func TestRollbackLeavesABackupToTheServiceThatTookItOver(t *testing.T) {
 }
 
 func TestRollbackKeepsTheSecretsOfABackup(t *testing.T) {
-	earlier := databaseSpec(Volume{Name: "a", Backup: &Backup{Dump: []string{"${secret:gone}"}}})
+	earlier := databaseSpec(appspec.Volume{Name: "a", Backup: &appspec.Backup{Dump: []string{"${secret:gone}"}}})
 	earlier.Command, earlier.SecretArgs = []string{"${secret:pw}"}, map[string]string{"pw": "old", "gone": "x"}
-	current := databaseSpec(Volume{Name: "a", Backup: &Backup{Dump: []string{"${secret:pw}"}, Verify: []string{"${secret:key}"}}})
+	current := databaseSpec(appspec.Volume{Name: "a", Backup: &appspec.Backup{Dump: []string{"${secret:pw}"}, Verify: []string{"${secret:key}"}}})
 	current.SecretArgs = map[string]string{"pw": "new", "key": "k"}
 	got := afterRollback(t, ProjectLevel, true, earlier, current)
 	backup := got.Volumes[0].Backup
@@ -98,7 +106,7 @@ func TestRollbackKeepsTheSecretsOfABackup(t *testing.T) {
 	if want := []string{"secret=key", "secret=pw", "secret=pw"}; !slices.Equal(sealedAs, want) {
 		t.Errorf("the secrets are opened as %q, want %q", sealedAs, want)
 	}
-	if !SameContainers(got, earlier) {
+	if !appspec.SameContainers(got, earlier) {
 		t.Error("the rollback has other containers than its revision")
 	}
 	if level, _ := RequiredLevel(PutService{Spec: got}); level != ProjectLevel {
@@ -126,15 +134,17 @@ func TestRestoredSpecKeepsTheRetentionOfARemovedService(t *testing.T) {
 
 func TestSpecWithCurrentBackupsIsValid(t *testing.T) {
 	empty := threeNodes(t, ProjectLevel)
-	backups := []*Backup{nil, {}, {Keep: "1"}, {Quiesce: QuiesceStop}, {Dump: []string{"${secret:pw}"}}}
+	backups := []*appspec.Backup{nil, {}, {Keep: "1"}, {Quiesce: appspec.QuiesceStop}, {Dump: []string{"${secret:pw}"}}}
 	rapid.Check(t, func(t *rapid.T) {
-		s, specs := empty, []Spec{}
+		s, specs := empty, []appspec.Spec{}
 		for range 12 {
-			ifLost := rapid.SampledFrom([]string{"", "", IfLostWait, IfLostRestore, IfLostBegin}).Draw(t, "if_lost")
+			ifLost := rapid.SampledFrom([]string{"", "", appspec.IfLostWait, appspec.IfLostRestore,
+				appspec.IfLostBegin}).Draw(t, "if_lost")
 			spec := databaseSpec()
 			for _, name := range rapid.SliceOfN(rapid.SampledFrom([]string{"a", "b", "c"}), 1, 2).Draw(t, "volumes") {
-				spec.Volumes = append(spec.Volumes, Volume{Name: name, Target: "/" + name, IfLost: ifLost, Backup: rapid.SampledFrom(backups).Draw(t, "backup"),
-					Scope: rapid.SampledFrom([]string{"", ScopeCluster, ScopeCluster, ScopeNode}).Draw(t, "scope")})
+				spec.Volumes = append(spec.Volumes, appspec.Volume{Name: name, Target: "/" + name, IfLost: ifLost, Backup: rapid.SampledFrom(backups).Draw(t, "backup"),
+					Scope: rapid.SampledFrom([]string{"", appspec.ScopeCluster, appspec.ScopeCluster,
+						appspec.ScopeNode}).Draw(t, "scope")})
 			}
 			spec.Command, spec.SecretArgs = []string{"${secret:pw}"}, map[string]string{"pw": rapid.SampledFrom([]string{"x", "y"}).Draw(t, "pw")}
 			if next, _, err := Apply(s, s.Applied+1, 1, 0, PutService{Spec: spec}); err == nil && spec.Validate() == nil {
@@ -166,9 +176,9 @@ func snapshotOf(t *rapid.T, s *State) string {
 }
 
 func TestBackupLosses(t *testing.T) {
-	restored := Volume{Name: "a", Backup: &Backup{}, IfLost: IfLostRestore}
+	restored := appspec.Volume{Name: "a", Backup: &appspec.Backup{}, IfLost: appspec.IfLostRestore}
 	for _, c := range []struct {
-		before, after Volume
+		before, after appspec.Volume
 		want          string
 	}{
 		{keeping("a", "50"), keeping("a", "1"), "keep of volume a goes from 50 to 1"},
@@ -177,11 +187,11 @@ func TestBackupLosses(t *testing.T) {
 		{keeping("a", "7d"), keeping("a", "500"), "from 7d to 500"},
 		{keeping("a", "1"), keeping("a", "1h"), ""},
 		{keeping("a", "720h"), keeping("a", ""), ""},
-		{Volume{Name: "a"}, keeping("a", "1"), ""},
-		{restored, Volume{Name: "a"}, "backups of volume a end, and its standby copy is deleted"},
+		{appspec.Volume{Name: "a"}, keeping("a", "1"), ""},
+		{restored, appspec.Volume{Name: "a"}, "backups of volume a end, and its standby copy is deleted"},
 		{keeping("a", ""), keeping("b", ""), "backups of volume a end, and its standby copy is kept"},
-		{keeping("a", ""), Volume{Name: "a", Scope: ScopeNode}, "backups of volume a end, and its standby copy is kept"},
-		{keeping("a", ""), Volume{Name: "a", Backup: &Backup{Dump: []string{"dump"}}}, "standby copy of volume a is deleted after the first dump"},
+		{keeping("a", ""), appspec.Volume{Name: "a", Scope: appspec.ScopeNode}, "backups of volume a end, and its standby copy is kept"},
+		{keeping("a", ""), appspec.Volume{Name: "a", Backup: &appspec.Backup{Dump: []string{"dump"}}}, "standby copy of volume a is deleted after the first dump"},
 		{restored, keeping("a", ""), "no longer restored automatically"},
 	} {
 		before := putAll(t, threeNodes(t, ProjectLevel), databaseSpec(c.before))

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"orch/fsm/appspec"
 )
 
 // The stages of a volume's backup. Each works on the result of the one before.
@@ -41,7 +43,7 @@ func (s *State) BackupStages(key string, now int64) []BackupStage {
 
 	r, _ := s.BackupRecord(key)
 	interval := v.Backup.Interval()
-	since := sv.declaredSince(v.Name, func(Backup) bool { return true })
+	since := sv.declaredSince(v.Name, func(appspec.Backup) bool { return true })
 
 	standby := BackupStage{Name: StageCopy, Failure: r.CopyFailure}
 	if !r.Standby.Missing {
@@ -49,7 +51,7 @@ func (s *State) BackupStages(key string, now int64) []BackupStage {
 	}
 	record, recorded := s.Volume(key)
 	hasNoData := recorded && record.State == VolumeNew
-	cannotDump := sv.Stopped && v.Backup.Method() == StandbyDump
+	cannotDump := sv.Stopped && v.Backup.Method() == appspec.StandbyDump
 	idle := hasNoData || cannotDump
 	standby.Overdue = !idle && (standby.Failure.Count >= maxBackupFailures || isLate(standby.Last, since, interval, now))
 	stages := []BackupStage{standby}
@@ -66,7 +68,7 @@ func (s *State) BackupStages(key string, now int64) []BackupStage {
 
 	read := r.History.ReadBack
 	if sv.Spec.Verifies(key) {
-		since = max(since, sv.declaredSince(v.Name, func(b Backup) bool { return len(b.Verify) > 0 }))
+		since = max(since, sv.declaredSince(v.Name, func(b appspec.Backup) bool { return len(b.Verify) > 0 }))
 		verified := BackupStage{Name: StageVerification, Last: r.Verification.Passed}
 		verified.Failure = cmp.Or(r.Verification.Failure, read.Damage)
 		late := stages[len(stages)-1].Last != 0 && isLate(verified.Last, since, VerifyInterval, now)
@@ -97,7 +99,7 @@ func isLate(last, since int64, interval time.Duration, now int64) bool {
 
 // declaredSince returns the time (ms) since which the service's revisions have had a matching backup
 // for a volume, as far as they are kept.
-func (sv Service) declaredSince(volume string, matches func(Backup) bool) (since int64) {
+func (sv Service) declaredSince(volume string, matches func(appspec.Backup) bool) (since int64) {
 	for _, r := range slices.Backward(sv.Revisions) {
 		if v, _ := r.Spec.Volume(volume); v.Backup == nil || !matches(*v.Backup) {
 			break

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"orch/fsm/appspec"
 )
 
 func TestOverdueBackupStages(t *testing.T) {
@@ -47,7 +49,7 @@ func TestOverdueBackupStages(t *testing.T) {
 		"never verified":      {func(_ *State, _ *Service, r *BackupRecord) { r.Verification.Passed = 0 }, "verification"},
 		"failed verification": {func(_ *State, _ *Service, r *BackupRecord) { r.Verification.Failure.Count = 1 }, "verification"},
 	} {
-		spec := Spec{Name: "db", Volumes: []Volume{{Name: "db", Scope: ScopeCluster, Backup: &Backup{Verify: []string{"check"}}}}}
+		spec := appspec.Spec{Name: "db", Volumes: []appspec.Volume{{Name: "db", Scope: appspec.ScopeCluster, Backup: &appspec.Backup{Verify: []string{"check"}}}}}
 		s := &State{
 			BackupRepository: &BackupRepository{ID: "r"},
 			Volumes:          []VolumeRecord{{Key: "db", Node: "n1", State: VolumeReady}},

@@ -32,10 +32,3 @@ type VerificationRun struct {
 	Backup string `json:"backup,omitempty"`
 	Began  int64  `json:"began"` // timestamp, ms
 }
-
-// Verifies reports whether the spec has a backup.verify for the volume with that key.
-func (s Spec) Verifies(key string) bool {
-	name, _, _ := ParseVolumeKey(key)
-	v, _ := s.Volume(name)
-	return v.Backup != nil && len(v.Backup.Verify) > 0
-}

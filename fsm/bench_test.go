@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 // bigState returns a busy cluster: the given number of rows in four services on three nodes, with
@@ -17,7 +19,7 @@ func bigState(b *testing.B, rows int) *State {
 		s = mustApply(b, s, PutNode{Node: Node{ID: fmt.Sprint("n", i), Addr: addr, RaftAddr: addr + ":7481", APIAddr: addr + ":7480"}})
 	}
 	for i := range 4 {
-		s = mustApply(b, s, PutService{Spec: Spec{Name: fmt.Sprint("s", i), Image: "acts:1"}.WithDefaults()})
+		s = mustApply(b, s, PutService{Spec: appspec.Spec{Name: fmt.Sprint("s", i), Image: "acts:1"}.WithDefaults()})
 	}
 	for i := range rows {
 		c := Place{Service: fmt.Sprint("s", i%4), Number: i/4 + 1, Node: fmt.Sprint("n", i%3), Port: 8000 + i, Reason: "65 requests in 2m0s, 20 a container"}

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"orch/fsm/appspec"
 )
 
 func causeSamples() map[string]Command {
@@ -28,7 +30,7 @@ func causeSamples() map[string]Command {
 }
 
 func causeSnapshot() *State {
-	spec := Spec{Name: "web", Image: "web:1"}.WithDefaults()
+	spec := appspec.Spec{Name: "web", Image: "web:1"}.WithDefaults()
 	return &State{
 		Level: DeploymentLevel, Applied: 9, Nodes: []Node{{ID: "n1", Status: NodeAlive}},
 		Services: []Service{{Name: "web", Spec: spec, Revisions: []Revision{

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"orch/fsm/appspec"
 )
 
 // Certificate is a TLS certificate that the cluster serves, keyed by Names. A user has either
@@ -85,8 +87,8 @@ func (c Certificate) Due() int64 {
 func (s *State) serviceHosts() (names []string) {
 	for _, sv := range s.Services {
 		for _, host := range sv.Spec.Hosts {
-			if !sv.Removing && (!strings.HasPrefix(host, "*") || s.ordersWildcard(NormalHost(host))) && !EndsInNumber(host) {
-				names = append(names, NormalHost(host))
+			if !sv.Removing && (!strings.HasPrefix(host, "*") || s.ordersWildcard(appspec.NormalHost(host))) && !appspec.EndsInNumber(host) {
+				names = append(names, appspec.NormalHost(host))
 			}
 		}
 	}
@@ -129,15 +131,15 @@ type ACME struct {
 func (d *draft) editCertificate(names []string) (*Certificate, error) {
 	for i, name := range names {
 		outOfOrder := i > 0 && names[i-1] >= name
-		if NormalHost(name) != name || !ValidHost(name) || outOfOrder {
+		if appspec.NormalHost(name) != name || !appspec.ValidHost(name) || outOfOrder {
 			return nil, fmt.Errorf("%w: invalid certificate names %q", ErrOutOfRange, names)
 		}
 	}
 
 	i, exists := findCertificate(d.Certificates, names)
 	switch {
-	case len(names) == 0 || len(names) > MaxHosts:
-		return nil, fmt.Errorf("%w: the certificate has %d names; expected 1 to %d", ErrOutOfRange, len(names), MaxHosts)
+	case len(names) == 0 || len(names) > appspec.MaxHosts:
+		return nil, fmt.Errorf("%w: the certificate has %d names; expected 1 to %d", ErrOutOfRange, len(names), appspec.MaxHosts)
 	case exists:
 		d.Certificates = slices.Clone(d.Certificates)
 	case len(d.Certificates) >= MaxCertificates:

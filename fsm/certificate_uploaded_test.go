@@ -4,6 +4,8 @@ import (
 	"errors"
 	"slices"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 func TestLatestUploadIsPreferredFromLevel12(t *testing.T) {
@@ -50,7 +52,7 @@ func TestRepeatedUploadIsPreferredFromLevel23(t *testing.T) {
 func TestExpiringUploadGetsFallback(t *testing.T) {
 	s := twoNodeCluster(t)
 	s.Level = certificatePriorityLevel - 1
-	s = mustApply(t, s, PutService{Spec: Spec{Name: "shop", Image: "x", Hosts: []string{"a.example", "b.example", "x.c.example"}}.WithDefaults()})
+	s = mustApply(t, s, PutService{Spec: appspec.Spec{Name: "shop", Image: "x", Hosts: []string{"a.example", "b.example", "x.c.example"}}.WithDefaults()})
 	own := KeyPair{Chain: []byte("own"), Key: "own", From: s.Stamp, Until: s.Stamp + 400_000}
 	for _, names := range [][]string{{"a.example"}, {"b.example", "unused.example"}, {"*.c.example"}} {
 		s = mustApply(t, s, PutCertificate{Names: names, Pair: own})

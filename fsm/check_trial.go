@@ -1,9 +1,10 @@
 package fsm
 
 import (
-	"maps"
 	"reflect"
 	"slices"
+
+	"orch/fsm/appspec"
 )
 
 // CheckTrial belongs to a revision that changes the checks of a service that already serves. A
@@ -12,23 +13,13 @@ import (
 type CheckTrial struct {
 	// HealthChangedBy is the revision that changed the health check or rollout.check, or 0. Each row
 	// keeps Health and RolloutCheck until it has passed the new ones.
-	HealthChangedBy uint64 `json:"health_changed_by,omitempty"`
-	Health          Health `json:"health"`
-	RolloutCheck    *Probe `json:"rollout_check,omitempty"`
+	HealthChangedBy uint64         `json:"health_changed_by,omitempty"`
+	Health          appspec.Health `json:"health"`
+	RolloutCheck    *appspec.Probe `json:"rollout_check,omitempty"`
 	// ReadyPending is true while all rows keep Ready, with the host and timeout of Health. It is enough
 	// that one passes the new check, because standbys never do.
-	ReadyPending bool   `json:"ready_pending,omitempty"`
-	Ready        *Probe `json:"ready,omitempty"`
-}
-
-// withProbeOf returns h with the settings of other that decide whether one probe passes. The rest
-// say what follows from the results, and cannot be tried.
-func (h Health) withProbeOf(other Health) Health {
-	h.Host = other.Host
-	h.Timeout = other.Timeout
-	h.Fallback = other.Fallback
-	h.IgnoreAfter = other.IgnoreAfter
-	return h
+	ReadyPending bool           `json:"ready_pending,omitempty"`
+	Ready        *appspec.Probe `json:"ready,omitempty"`
 }
 
 // AwaitsHealthTrial reports whether a row of this revision has yet to pass its health check and rollout.check.
@@ -40,10 +31,10 @@ func (r Revision) AwaitsHealthTrial(row Container) bool {
 func (r Revision) AwaitsReadyTrial() bool { return r.Trial != nil && r.Trial.ReadyPending }
 
 // specInForce returns the revision's spec with the checks that govern a row.
-func (r Revision) specInForce(row Container) Spec {
+func (r Revision) specInForce(row Container) appspec.Spec {
 	s := r.Spec
 	if r.AwaitsHealthTrial(row) {
-		s.Health, s.Rollout.Check = s.Health.withProbeOf(r.Trial.Health), r.Trial.RolloutCheck
+		s.Health, s.Rollout.Check = s.Health.WithProbeOf(r.Trial.Health), r.Trial.RolloutCheck
 	}
 	if r.AwaitsReadyTrial() {
 		s.Ready = r.Trial.Ready
@@ -51,33 +42,8 @@ func (r Revision) specInForce(row Container) Spec {
 	return s
 }
 
-// IsNewComparedTo reports whether p is a check, and another one than earlier.
-func (p *Probe) IsNewComparedTo(earlier *Probe) bool {
-	if p == nil {
-		return false
-	}
-	if earlier == nil {
-		return true
-	}
-	return p.Path != earlier.Path || p.Port != earlier.Port || !slices.Equal(p.Command, earlier.Command)
-}
-
-// HasNewReadiness reports whether s has a readiness check that may fail where that of earlier passes. The
-// check also depends on the host and the timeout of the health check, and on the secrets in its command.
-func (s Spec) HasNewReadiness(earlier Spec) bool {
-	if s.Ready == nil {
-		return false
-	}
-	shorterTimeout := s.Health.Timeout < earlier.Health.Timeout
-	otherHost := s.Ready.Path != "" && s.Health.Host != earlier.Health.Host
-	if s.Ready.IsNewComparedTo(earlier.Ready) || shorterTimeout || otherHost {
-		return true
-	}
-	return !maps.Equal(s.secretsOf(s.Ready.Command), earlier.secretsOf(s.Ready.Command))
-}
-
-func changesHealthChecks(from, to Spec) bool {
-	return !reflect.DeepEqual(to.Health, to.Health.withProbeOf(from.Health)) ||
+func changesHealthChecks(from, to appspec.Spec) bool {
+	return !reflect.DeepEqual(to.Health, to.Health.WithProbeOf(from.Health)) ||
 		to.Rollout.Check.IsNewComparedTo(from.Rollout.Check)
 }
 

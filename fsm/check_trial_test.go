@@ -1,11 +1,17 @@
 package fsm
 
-import "testing"
+import (
+	"testing"
+
+	"orch/fsm/appspec"
+)
 
 func checkTrialSnapshot() *State {
-	spec := Spec{Name: "db", Image: "db:1", Health: Health{Host: "new.example"}, Ready: &Probe{Path: "/primary"}}
-	trial := &CheckTrial{HealthChangedBy: 1, Health: Health{Host: "old.example"}, RolloutCheck: &Probe{Port: 8008},
-		ReadyPending: true, Ready: &Probe{Path: "/ready"}}
+	spec := appspec.Spec{Name: "db", Image: "db:1", Health: appspec.Health{Host: "new.example"},
+		Ready: &appspec.Probe{Path: "/primary"}}
+	trial := &CheckTrial{HealthChangedBy: 1, Health: appspec.Health{Host: "old.example"},
+		RolloutCheck: &appspec.Probe{Port: 8008},
+		ReadyPending: true, Ready: &appspec.Probe{Path: "/ready"}}
 	return &State{
 		Level: DeploymentLevel, Applied: 9, Nodes: []Node{{ID: "n1", Status: NodeAlive}},
 		Services: []Service{{Name: "db", Spec: spec, Revisions: []Revision{{Number: 1, Build: 1, Spec: spec, Trial: trial}}}},

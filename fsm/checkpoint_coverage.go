@@ -3,6 +3,8 @@ package fsm
 import (
 	"slices"
 	"strings"
+
+	"orch/fsm/appspec"
 )
 
 // CheckpointCoverage compares a checkpoint with the data of a deployment.
@@ -68,19 +70,19 @@ func (s *State) CoverageOf(project string, d Deployment, volumes []string) Check
 }
 
 // hasCheckpointOff looks at a volume's current setting, which a rollback keeps.
-func (s *State) hasCheckpointOff(v Volume) bool {
+func (s *State) hasCheckpointOff(v appspec.Volume) bool {
 	if _, current, declared := s.BackupOwner(v.Name); declared {
 		v = current
 	}
-	return v.Backup != nil && v.Backup.Checkpoint == CheckpointOff
+	return v.Backup != nil && v.Backup.Checkpoint == appspec.CheckpointOff
 }
 
 // deployedVolumes returns the volumes that a deployment's revisions mount by name, except for those with scope: node.
-func (s *State) deployedVolumes(project string, d Deployment) map[string]Volume {
-	volumes := map[string]Volume{}
+func (s *State) deployedVolumes(project string, d Deployment) map[string]appspec.Volume {
+	volumes := map[string]appspec.Volume{}
 	for _, key := range d.RemovedVolumes {
 		if record, exists := s.Volume(key); exists {
-			volumes[record.Name()] = Volume{Name: record.Name()}
+			volumes[record.Name()] = appspec.Volume{Name: record.Name()}
 		}
 	}
 
@@ -93,7 +95,7 @@ func (s *State) deployedVolumes(project string, d Deployment) map[string]Volume 
 		}
 
 		for _, v := range r.Spec.Volumes {
-			if s.ScopeOf(v) != ScopeNode {
+			if s.ScopeOf(v) != appspec.ScopeNode {
 				volumes[v.Name] = v
 			}
 		}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"orch/fsm/appspec"
 )
 
 // CheckpointObstacle returns what a volume lacks to be in a checkpoint of a project, or "". It does not
@@ -40,7 +42,7 @@ func (s *State) ownershipObstacle(project, volume string) string {
 		return ""
 	}
 
-	isReplica := func(r VolumeRecord) bool { return keyCovers(volume, r.Key) && r.Scope() == ScopeReplica }
+	isReplica := func(r VolumeRecord) bool { return keyCovers(volume, r.Key) && r.Scope() == appspec.ScopeReplica }
 	pausesOthers := func(r VolumeRecord) bool { return s.backsUpFiles(r.Key) && isShared(r) }
 	switch {
 	case slices.ContainsFunc(s.Volumes, isReplica):
@@ -61,7 +63,7 @@ func (s *State) backupObstacle(volume string) string {
 	switch {
 	case !declared:
 		return "it needs a backup that has been applied, such as backup: {every: 1h}"
-	case v.Backup.Method() == StandbyDump:
+	case v.Backup.Method() == appspec.StandbyDump:
 		return "it needs a backup without dump"
 	}
 	return ""
@@ -69,7 +71,7 @@ func (s *State) backupObstacle(volume string) string {
 
 func (s *State) backsUpFiles(key string) bool {
 	_, v, declared := s.BackupOwner(key)
-	return declared && v.Backup.Method() != StandbyDump
+	return declared && v.Backup.Method() != appspec.StandbyDump
 }
 
 func (s *State) repositoryObstacle() string {

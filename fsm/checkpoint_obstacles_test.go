@@ -3,6 +3,8 @@ package fsm
 import (
 	"strings"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 // checkpointSamples all need IntegrityLevel.
@@ -14,7 +16,7 @@ func checkpointSamples() map[string]Command {
 	}
 }
 
-func shopWithLevel(t *testing.T, level int, more ...Spec) *shopCluster {
+func shopWithLevel(t *testing.T, level int, more ...appspec.Spec) *shopCluster {
 	c := newShop(t, more...)
 	state := *c.State
 	state.Level = level
@@ -23,10 +25,10 @@ func shopWithLevel(t *testing.T, level int, more ...Spec) *shopCluster {
 }
 
 func TestRollbackToBeforeABackupEnded(t *testing.T) {
-	for name, change := range map[string]func(*Volume){
-		"renamed":   func(v *Volume) { v.Name = "store" },
-		"no backup": func(v *Volume) { v.Backup = nil },
-		"dump":      func(v *Volume) { v.Backup.Dump = []string{"dump"} },
+	for name, change := range map[string]func(*appspec.Volume){
+		"renamed":   func(v *appspec.Volume) { v.Name = "store" },
+		"no backup": func(v *appspec.Volume) { v.Backup = nil },
+		"dump":      func(v *appspec.Volume) { v.Backup.Dump = []string{"dump"} },
 	} {
 		t.Run(name, func(t *testing.T) {
 			db := shopStore("db", 2)
@@ -89,9 +91,10 @@ func TestCheckpointBeforeTheBackupIsApplied(t *testing.T) {
 }
 
 func TestSharedVolumeHindersOnlyThoseCopiedWithIt(t *testing.T) {
-	for _, backup := range []*Backup{nil, {}} {
+	for _, backup := range []*appspec.Backup{nil, {}} {
 		app := shopStore("app", 1)
-		app.Volumes = append(app.Volumes, Volume{Name: "shared", Target: "/s", Scope: ScopeCluster, Backup: backup})
+		app.Volumes = append(app.Volumes, appspec.Volume{Name: "shared", Target: "/s", Scope: appspec.ScopeCluster,
+			Backup: backup})
 		c := shopWithLevel(t, IntegrityLevel, app)
 		c.do(PutService{Spec: mounting(privateSpec("", "reader"), "shared")})
 		if got := c.CheckpointObstacle("shop", "app"); (got == "") != (backup == nil) {

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"orch/fsm/appspec"
 )
 
 func (c *shopCluster) wantStatus(id uint64, want CheckpointStatus) {
@@ -120,7 +122,7 @@ func TestCheckpointLeavesTheScheduleOfBackups(t *testing.T) {
 func TestVolumesThatCanHaveNoCheckpoint(t *testing.T) {
 	dump, replicated, shared := shopStore("dump", 1), shopStore("replicated", 1), shopStore("shared", 1)
 	dump.Volumes[0].Backup.Dump = []string{"dump"}
-	replicated.Volumes[0].Scope = ScopeReplica
+	replicated.Volumes[0].Scope = appspec.ScopeReplica
 	c := newShop(t, dump, replicated, shared, mounting(shopService("plain", 1), "plain"))
 	c.do(PutService{Spec: mounting(privateSpec("", "reader"), "shared")})
 	for volume, want := range map[string]string{
@@ -137,10 +139,10 @@ func TestVolumesThatCanHaveNoCheckpoint(t *testing.T) {
 	if got := noRepository.CheckpointObstacle("shop", "db"); !strings.Contains(got, "orchctl backup init") {
 		t.Errorf("without a repository: %q", got)
 	}
-	for _, spec := range []Spec{dump, replicated} {
+	for _, spec := range []appspec.Spec{dump, replicated} {
 		backup := *spec.Volumes[0].Backup
-		backup.Checkpoint = CheckpointRequired
-		spec.Volumes = []Volume{{Name: "a", Target: "/a", Scope: spec.Volumes[0].Scope, Backup: &backup}}
+		backup.Checkpoint = appspec.CheckpointRequired
+		spec.Volumes = []appspec.Volume{{Name: "a", Target: "/a", Scope: spec.Volumes[0].Scope, Backup: &backup}}
 		if err := spec.Validate(); err == nil || !strings.Contains(err.Error(), "backup.checkpoint") {
 			t.Errorf("%s with a required checkpoint: %v", spec.Name, err)
 		}

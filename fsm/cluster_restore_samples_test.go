@@ -1,8 +1,10 @@
 package fsm
 
+import "orch/fsm/appspec"
+
 func clusterRestoreSamples() map[string]Command {
 	pair := KeyPair{Chain: []byte{1}, Key: "sealed:00", Issuer: "Example CA", From: 1_700_000_000_000, Until: 1_800_000_000_000}
-	backup := &Backup{Dump: []string{"pg_dump"}, RestoreHint: "load --from {id}"}
+	backup := &appspec.Backup{Dump: []string{"pg_dump"}, RestoreHint: "load --from {id}"}
 	names := []string{"db"}
 	project := Project{Name: "shop", Isolated: true, Settings: ProjectSettings{CallAll: true}, Index: 2, Created: 1, Names: names, Upgraded: 3,
 		OutsideNames: names, KeptVolumes: names, KeptServices: names, DeletableVolumes: names, Preview: Preview{Parent: "p", Name: "n", Expires: 4,
@@ -15,11 +17,12 @@ func clusterRestoreSamples() map[string]Command {
 			Error: "no node has image app:1"},
 		"242-set-cluster-restore": SetClusterRestore{Restore: ClusterRestore{Repository: "r1", Cluster: "0a1b2c3d", Rehearsal: true}, By: "alice"},
 		"243-restore-project": RestoreProject{Project: project,
-			Separated: Separated{Volumes: map[string]string{"data": "shop-data"}}, By: "alice"},
+			Separated: appspec.Separated{Volumes: map[string]string{"data": "shop-data"}}, By: "alice"},
 		"244-restore-certificate":          RestoreCertificate{Certificate: certificate, By: "alice"},
 		"110-set-backup-repository-export": SetBackupRepository{Repository: BackupRepository{ID: "r1", Location: "/mnt/b", Password: "sealed:00", Export: true}},
 		"05-put-service-if-absent": PutService{IfAbsent: true, Manual: 1,
-			Spec: Spec{Name: "db", Image: "db:1", Volumes: []Volume{{Name: "db", Target: "/data", Backup: backup}}}},
+			Spec: appspec.Spec{Name: "db", Image: "db:1",
+				Volumes: []appspec.Volume{{Name: "db", Target: "/data", Backup: backup}}}},
 	}
 }
 

@@ -3,6 +3,8 @@ package fsm
 import (
 	"errors"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 func TestRepositoryIsReadOnlyUntilTheRestoreEnds(t *testing.T) {
@@ -65,7 +67,7 @@ func TestRequestedExportNeedsALaterAttempt(t *testing.T) {
 func TestRestoredServiceLeavesAnExistingOneAlone(t *testing.T) {
 	s := &State{Level: NewestLevel}
 	for _, image := range []string{"web:1", "web:2"} {
-		s, _, _ = Apply(s, s.Applied+1, 1, 1, PutService{Spec: Spec{Name: "web", Image: image}.WithDefaults(), IfAbsent: true, Manual: 2})
+		s, _, _ = Apply(s, s.Applied+1, 1, 1, PutService{Spec: appspec.Spec{Name: "web", Image: image}.WithDefaults(), IfAbsent: true, Manual: 2})
 	}
 	if sv, _ := s.Service("web"); sv.Spec.Image != "web:1" || sv.Manual != 2 {
 		t.Errorf("service = %+v, want web:1 with two containers", sv)

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"orch/fsm/appspec"
 )
 
 // SetAtomicDeadline renews the deadline of an 'apply --atomic', for a repeat that changes no service.
@@ -12,7 +14,7 @@ type SetAtomicDeadline struct {
 	Project string `json:"project" level:"20"`
 	Base    uint64 `json:"base"` // the latest deployment
 	// Wait is the time from now. 0 stands for the deployment's last --wait.
-	Wait Duration `json:"wait,omitempty"`
+	Wait appspec.Duration `json:"wait,omitempty"`
 	// Clear removes the deadline instead, because the client has seen its services succeed.
 	Clear bool   `json:"clear,omitempty"`
 	By    string `json:"by,omitempty"`
@@ -34,7 +36,7 @@ func (FinishAtomic) Kind() Kind      { return KindFinishAtomic }
 func (c SetAtomicDeadline) author() string { return c.By }
 
 // renewDeadline restarts the time of the latest deployment, if that is atomic and has something to return to.
-func (d *draft) renewDeadline(project string, wait Duration) {
+func (d *draft) renewDeadline(project string, wait appspec.Duration) {
 	h := d.History(project)
 	last := h.Latest()
 	wait = cmp.Or(wait, last.Request.Wait)

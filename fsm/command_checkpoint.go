@@ -5,16 +5,18 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"orch/fsm/appspec"
 )
 
 // BeginCheckpoint asks for a checkpoint of a project's volumes, in place of one that is still being copied.
 // Request is unique for each request, so that a repeated command begins no second one.
 type BeginCheckpoint struct {
-	Project string   `json:"project" level:"19"`
-	Request string   `json:"request"`
-	Volumes []string `json:"volumes"`
-	Timeout Duration `json:"timeout"`
-	By      string   `json:"by,omitempty"`
+	Project string           `json:"project" level:"19"`
+	Request string           `json:"request"`
+	Volumes []string         `json:"volumes"`
+	Timeout appspec.Duration `json:"timeout"`
+	By      string           `json:"by,omitempty"`
 	// NewBackups are those of Volumes whose files get a backup only with the deployment that follows.
 	NewBackups []string `json:"new_backups,omitempty" level:"20"`
 }

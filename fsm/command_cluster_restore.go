@@ -3,6 +3,8 @@ package fsm
 import (
 	"fmt"
 	"slices"
+
+	"orch/fsm/appspec"
 )
 
 // SetClusterRestore begins a restore, or ends it with the zero value.
@@ -14,9 +16,9 @@ type SetClusterRestore struct {
 // RestoreProject adds the record of another cluster's project, with the names that it had there. It
 // does nothing if the project exists.
 type RestoreProject struct {
-	Project   Project   `json:"project" level:"18"`
-	Separated Separated `json:"separated,omitzero"`
-	By        string    `json:"by,omitempty"`
+	Project   Project           `json:"project" level:"18"`
+	Separated appspec.Separated `json:"separated,omitzero"`
+	By        string            `json:"by,omitempty"`
 }
 
 // RestoreCertificate adds another cluster's certificate, unless its names have one.
@@ -56,7 +58,7 @@ func (c RestoreProject) apply(d *draft) (any, error) {
 	if _, exists := d.Project(p.Name); exists {
 		return nil, nil
 	}
-	if !ValidProjectName(p.Name) || p.IsPreview() {
+	if !appspec.ValidProjectName(p.Name) || p.IsPreview() {
 		return nil, fmt.Errorf("%w: project %.80q cannot be restored", ErrOutOfRange, p.Name)
 	}
 
@@ -68,7 +70,7 @@ func (c RestoreProject) apply(d *draft) (any, error) {
 	// It reserves no name that this cluster has given away. Its services are then refused one by one.
 	freeService := func(name string) bool {
 		old, exists := d.Service(name)
-		return (!exists || old.Spec.Project == p.Name) && d.checkServiceOwner(PutService{Spec: Spec{Name: name, Project: p.Name}}) == nil
+		return (!exists || old.Spec.Project == p.Name) && d.checkServiceOwner(PutService{Spec: appspec.Spec{Name: name, Project: p.Name}}) == nil
 	}
 	freeVolume := func(name string) bool { owner, owned := d.VolumeOwner(name); return !owned || owner == p.Name }
 
@@ -76,10 +78,11 @@ func (c RestoreProject) apply(d *draft) (any, error) {
 	p.KeptVolumes = filter(p.KeptVolumes, freeVolume)
 	p.DeletableVolumes = filter(p.DeletableVolumes, freeVolume)
 
-	names := Separated{filterNames(c.Separated.Services, freeService), filterNames(c.Separated.Volumes, freeVolume)}
+	names := appspec.Separated{filterNames(c.Separated.Services, freeService),
+		filterNames(c.Separated.Volumes, freeVolume)}
 	p.Index, p.Created = d.index, d.index
 	*record = p
-	d.recordSeparated(Spec{Project: p.Name, Separated: names})
+	d.recordSeparated(appspec.Spec{Project: p.Name, Separated: names})
 	d.addProjectEvent("project-created", p.Name)
 	return nil, nil
 }

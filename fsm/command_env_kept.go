@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+
+	"orch/fsm/appspec"
 )
 
 // setKept applies the part of a SetEnv for an absent service. It is no deployment, because nothing rolls out.
@@ -40,11 +42,11 @@ func (c SetEnv) setKept(d *draft, change ServiceEnv) (ReplacedEnv, error) {
 
 // prepareKeptEnv checks the names of a record, and adds an open project if there is none, as an apply would.
 func (d *draft) prepareKeptEnv(k KeptEnv) error {
-	if !ValidProjectName(k.Project) {
-		return fmt.Errorf("%w: project %.80q: expected %s", ErrOutOfRange, k.Project, expectedProjectName)
+	if !appspec.ValidProjectName(k.Project) {
+		return fmt.Errorf("%w: project %.80q: expected %s", ErrOutOfRange, k.Project, appspec.ExpectedProjectName)
 	}
 	for _, name := range []string{k.NameInFile, k.Service} {
-		if !ValidName(name) {
+		if !appspec.ValidName(name) {
 			return fmt.Errorf("%w: service %.80q: expected a name of up to %d lower-case letters, digits and dashes",
 				ErrOutOfRange, name, maxNameLength)
 		}

@@ -3,6 +3,8 @@ package fsm
 import (
 	"fmt"
 	"maps"
+
+	"orch/fsm/appspec"
 )
 
 // SetEnv replaces Spec.EnvSet in some services, as one deployment of each project. The new revisions have the
@@ -25,7 +27,7 @@ type ServiceEnv struct {
 	// Values are sealed. They include the variables that stay.
 	Values map[string]string `json:"values,omitempty"`
 	// Attachments are those that change. Any other variable keeps its own for as long as it keeps its value.
-	Attachments map[string]Attachment `json:"attachments,omitempty" level:"19"`
+	Attachments map[string]appspec.Attachment `json:"attachments,omitempty" level:"19"`
 	// Project and NameInFile are set only for an absent service. Base is then its KeptEnv.Index.
 	Project    string `json:"project,omitempty" level:"20"`
 	NameInFile string `json:"name_in_file,omitempty" level:"20"`
@@ -62,11 +64,12 @@ func (c SetEnv) apply(d *draft) (any, error) {
 }
 
 // variables returns what the change makes of the current variables. An unchanged one keeps its author and time.
-func (e ServiceEnv) variables(current map[string]SetVariable, by string, at int64) (map[string]SetVariable, error) {
+func (e ServiceEnv) variables(current map[string]appspec.SetVariable, by string,
+	at int64) (map[string]appspec.SetVariable, error) {
 	if len(e.Values) == 0 {
 		return nil, nil
 	}
-	variables := map[string]SetVariable{}
+	variables := map[string]appspec.SetVariable{}
 	for name, value := range e.Values {
 		v := current[name]
 		attachment, attaches := e.Attachments[name]
@@ -75,7 +78,7 @@ func (e ServiceEnv) variables(current map[string]SetVariable, by string, at int6
 		}
 		attachmentChanged := attaches && v.Attachment != attachment
 		if v.Value != value || attachmentChanged {
-			v = SetVariable{Value: value, By: truncate(by), At: at, Attachment: attachment}
+			v = appspec.SetVariable{Value: value, By: truncate(by), At: at, Attachment: attachment}
 		}
 		variables[name] = v
 	}
@@ -114,7 +117,7 @@ func (c SetEnv) setInService(d *draft, change ServiceEnv) (ReplacedEnv, error) {
 		ImageID: last.ImageID, Fingerprint: last.Fingerprint, Digest: last.Digest, Restart: truncate(c.Request),
 		BeforeFrom: last.TaskID(), SkipsBefore: s.isPastBefore(), By: truncate(c.By), Why: truncate(c.Why)}
 	// A new build would run again, or replace the containers for nothing but an attachment.
-	if spec.RunOnce || s.Completed() || SameEnvSet(s.Spec, spec) {
+	if spec.RunOnce || s.Completed() || appspec.SameEnvSet(s.Spec, spec) {
 		r.Build = last.Build
 	}
 

@@ -3,6 +3,8 @@ package fsm
 import (
 	"cmp"
 	"fmt"
+
+	"orch/fsm/appspec"
 )
 
 // PutPreview creates a preview of a project, or extends its life. Either counts as a use.
@@ -67,7 +69,7 @@ func (s *State) checkPutPreview(c PutPreview) error {
 		return fmt.Errorf("%w: %q", ErrNoSuchProject, truncate(c.Parent))
 	case parent.IsPreview():
 		return fmt.Errorf("%w: %s is itself a preview: use -p %s", ErrProjectConflict, c.Parent, parent.Preview.Parent)
-	case !previewNameRE.MatchString(c.Name) || !ValidProjectName(name):
+	case !previewNameRE.MatchString(c.Name) || !appspec.ValidProjectName(name):
 		return fmt.Errorf("%w: invalid preview name %.80q: expected lower-case letters, digits and dashes, such as pr-12, and at most %d characters with the project's name",
 			ErrOutOfRange, c.Name, maxLabelLength)
 	case settings.Domain == "" && !c.Rehearsal:
@@ -77,7 +79,7 @@ func (s *State) checkPutPreview(c PutPreview) error {
 		return fmt.Errorf("%w: project %s exists and is not a preview of %s: choose another name", ErrProjectConflict, name, c.Parent)
 	case !exists && s.AtLevel() < DeploymentLevel && s.isReferenced(name): // see Preview.NameWasListed
 		return fmt.Errorf("%w: a service is shared with a project called %s: choose another name, or have it list %s instead",
-			ErrProjectConflict, name, PreviewsPrefix+c.Parent)
+			ErrProjectConflict, name, appspec.PreviewsPrefix+c.Parent)
 	case old.Preview.Removing:
 		return errPreviewRemoving(old.Preview)
 	case !exists && c.Rehearsal:

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"orch/fsm/appspec"
 )
 
 // PutProject creates a project, changes its settings, or isolates it. An isolated project never
@@ -96,7 +98,7 @@ func (d *draft) keepServiceName(p *Project, name string) {
 }
 
 // keepRestoredNames reserves the names from before the isolation that a restore brings back.
-func (d *draft) keepRestoredNames(p *Project, spec Spec) {
+func (d *draft) keepRestoredNames(p *Project, spec appspec.Spec) {
 	d.keepServiceName(p, spec.Name)
 	for _, v := range spec.Volumes {
 		if owner, _ := d.VolumeOwner(v.Name); owner == p.Name && !hasValue(spec.Separated.Volumes, v.Name) && !slices.Contains(p.KeptVolumes, v.Name) {
@@ -172,7 +174,7 @@ func (d *draft) dropProject(name string) {
 	if p.Preview.NameWasListed {
 		return
 	}
-	for _, entry := range []string{name, PreviewsPrefix + name} {
+	for _, entry := range []string{name, appspec.PreviewsPrefix + name} {
 		d.dropFromSharedWith(entry)
 		d.dropFromGrants(entry)
 	}
@@ -188,7 +190,7 @@ func (s *State) isUnused(project string) bool {
 func (s *State) isReferenced(project string) bool {
 	hasUsers := len(s.Trust.UsersOf(project)) > 0
 	return hasUsers || len(s.rehearsals(project)) > 0 || slices.ContainsFunc(s.Services, func(sv Service) bool {
-		return slices.Contains(sv.Spec.SharedWith, project) || slices.Contains(sv.Spec.SharedWith, PreviewsPrefix+project)
+		return slices.Contains(sv.Spec.SharedWith, project) || slices.Contains(sv.Spec.SharedWith, appspec.PreviewsPrefix+project)
 	})
 }
 

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"orch/fsm/appspec"
 )
 
 // DefineNames records the names that a project's file defines, including those of services that it
@@ -89,7 +91,7 @@ func (n DefineNames) reserveVolumes(d *draft) error {
 	if len(n.Volumes) > 0 && !d.IsIsolated(n.Project) {
 		return fmt.Errorf("%w: project %s is not isolated, so it cannot reserve the names of volumes", ErrProjectConflict, n.Project)
 	}
-	spec, known := Spec{Project: n.Project, Separated: Separated{Volumes: map[string]string{}}}, d.SeparatedNames(n.Project).Volumes
+	spec, known := appspec.Spec{Project: n.Project, Separated: appspec.Separated{Volumes: map[string]string{}}}, d.SeparatedNames(n.Project).Volumes
 	for _, name := range n.Volumes {
 		if known[name] == "" {
 			spec.Separated.Volumes[name] = SeparatedName(n.Project, name, 0)
@@ -111,7 +113,7 @@ func (s *State) hasOwnName(project, name string) bool {
 // ledOutsideAtUpgrade reports whether containers may have relied on a name of another project since
 // before the upgrade, which must not cut that connection.
 func (s *State) ledOutsideAtUpgrade(p Project, name string) bool {
-	sv, ok := s.serviceNamed(Spec{Project: p.Name, Separated: s.SeparatedNames(p.Name)}, name)
+	sv, ok := s.serviceNamed(appspec.Spec{Project: p.Name, Separated: s.SeparatedNames(p.Name)}, name)
 	if !ok || p.Isolated || sv.Spec.Project == p.Name {
 		return false
 	}

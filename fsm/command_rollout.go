@@ -2,9 +2,10 @@ package fsm
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"slices"
+
+	"orch/fsm/appspec"
 )
 
 // Renew drains a row and, once it has stopped, restarts it on Node with the same number and port.
@@ -60,10 +61,11 @@ func (p PutService) newRevision(last Revision) Revision {
 		r.Digest = last.Digest
 	}
 	r.Marks = p.Marks
-	if SameSpec(last.Spec, p.Spec) {
+	if appspec.SameSpec(last.Spec, p.Spec) {
 		r.Marks = cmp.Or(p.Marks, last.Marks)
 	}
-	if last.Number == 0 || p.Restart != "" || !SameContainers(last.Spec, p.Spec) || last.Retagged(p.Spec, p.image()) {
+	if last.Number == 0 || p.Restart != "" || !appspec.SameContainers(last.Spec, p.Spec) ||
+		last.Retagged(p.Spec, p.image()) {
 		r.Build = r.Number
 	}
 	return r
@@ -176,7 +178,7 @@ func (b RollBack) apply(d *draft) (any, error) {
 	}
 
 	if b.Failed && !s.Stopped {
-		s.Spec.EnvSet = s.Spec.envSetAfterFailure(d.variablesSource(*s, to).Spec)
+		s.Spec.EnvSet = s.Spec.EnvSetAfterFailure(d.variablesSource(*s, to).Spec)
 	}
 
 	d.rollBack(s, b, to)
@@ -195,7 +197,7 @@ func (b RollBack) apply(d *draft) (any, error) {
 }
 
 // rollbackSpec returns the spec that a service gets by a rollback. It keeps some of the current settings.
-func (s *State) rollbackSpec(sv Service, to Revision) Spec {
+func (s *State) rollbackSpec(sv Service, to Revision) appspec.Spec {
 	spec := s.withoutTakenRoutes(sv, s.withCurrentProject(sv.Spec, to.Spec))
 	spec.EnvSet = sv.Spec.EnvSet
 	return s.WithCurrentBackups(s.withCurrentScopes(sv.Spec, spec))
@@ -371,12 +373,4 @@ func (d *draft) handleRowStopped(r *Container) {
 	}
 	d.startGeneration(r, node, "", reason)
 	d.addEvent("renewed", r.Service, r.Number, r.Node, fmt.Sprintf("port %d generation %d: %s", r.Port, r.Generation, r.Reason))
-}
-
-// SameSpec compares specs as a snapshot stores them, so an empty list equals a nil one. Otherwise a
-// node restored from a snapshot would diverge from the others.
-func SameSpec(a, b Spec) bool {
-	x, errX := json.Marshal(a)
-	y, errY := json.Marshal(b)
-	return errX == nil && errY == nil && string(x) == string(y)
 }

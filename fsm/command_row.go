@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"orch/fsm/appspec"
 )
 
 // Place adds a row: generation 1, to be started by Node.
@@ -117,7 +119,7 @@ func (d *draft) checkPlacement(node string, port int, except *Container) error {
 	if n.Status.gone() {
 		return fmt.Errorf("%w: %s is %s", ErrNodeDown, node, n.Status)
 	}
-	if port < 1 || port > MaxPort {
+	if port < 1 || port > appspec.MaxPort {
 		return fmt.Errorf("%w: invalid port %d", ErrOutOfRange, port)
 	}
 	for _, o := range d.Containers {

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"orch/fsm/appspec"
 )
 
 // PutService adds a service or replaces its spec, creating a revision. Seen is the Service.Index
@@ -11,13 +13,13 @@ import (
 // request, replaces every container even if the spec is unchanged. ImageID is what the image name
 // resolved to; a different ID counts as a change, because a tag can move to a new image.
 type PutService struct {
-	Spec    Spec   `json:"spec"`
-	Seen    uint64 `json:"seen,omitempty"`
-	Base    uint64 `json:"base,omitempty"`
-	Restart string `json:"restart,omitempty"`
-	ImageID string `json:"image_id,omitempty"`
-	By      string `json:"by,omitempty"`
-	Why     string `json:"why,omitempty"`
+	Spec    appspec.Spec `json:"spec"`
+	Seen    uint64       `json:"seen,omitempty"`
+	Base    uint64       `json:"base,omitempty"`
+	Restart string       `json:"restart,omitempty"`
+	ImageID string       `json:"image_id,omitempty"`
+	By      string       `json:"by,omitempty"`
+	Why     string       `json:"why,omitempty"`
 	// Fingerprint identifies the image's content; see Image.
 	Fingerprint string `json:"fingerprint,omitempty" level:"4"`
 	// Digest is the image's registry digest.
@@ -46,7 +48,7 @@ type PutService struct {
 	// RolledBackImages are those of a new service, for a restore.
 	RolledBackImages []RolledBackImage `json:"rolled_back_images,omitempty" level:"19"`
 	// Marks are those of the new revision. Without any, an unchanged spec keeps its own.
-	Marks SpecMarks `json:"marks,omitzero" level:"19"`
+	Marks appspec.SpecMarks `json:"marks,omitzero" level:"19"`
 	// Deployment is nil if an older client has asked for the change.
 	Deployment *DeploymentRequest `json:"deployment,omitempty" level:"19"`
 }
@@ -130,7 +132,7 @@ func (p PutService) apply(d *draft) (any, error) {
 	}
 
 	command := CommandApply
-	if p.Restart != "" && SameSpec(old.Spec, p.Spec) && sameImage(old.Newest(), sv.Newest()) {
+	if p.Restart != "" && appspec.SameSpec(old.Spec, p.Spec) && sameImage(old.Newest(), sv.Newest()) {
 		command = CommandRestart
 	}
 	d.recordChange(sv, d.requestOf(p.Deployment, p.Spec.Project, command, p.Why))
@@ -161,14 +163,14 @@ func (p PutService) put(d *draft) (any, error) {
 		d.assignAddresses()
 		d.syncImages()
 
-		d.addEvent("service-added", s.Name, 0, "", s.Spec.Image+hostChangeSuffix(Spec{}, s.Spec))
+		d.addEvent("service-added", s.Name, 0, "", s.Spec.Image+hostChangeSuffix(appspec.Spec{}, s.Spec))
 		d.declareVolumes(p.Spec, p.DataFrom, nil)
 		d.recordSeparated(p.Spec)
-		return nil, d.recordProject(Spec{}, p.Spec, p.Shadowed)
+		return nil, d.recordProject(appspec.Spec{}, p.Spec, p.Shadowed)
 	}
 
 	old := d.Services[i]
-	same := SameSpec(old.Spec, p.Spec) && !old.Newest().Retagged(p.Spec, p.image()) && (p.Restart == "" || old.hasRestart(p.Restart))
+	same := appspec.SameSpec(old.Spec, p.Spec) && !old.Newest().Retagged(p.Spec, p.image()) && (p.Restart == "" || old.hasRestart(p.Restart))
 	same = same && !d.StoppedByRollback(old)
 	if p.IfAbsent {
 		return nil, nil
@@ -208,7 +210,7 @@ func (p PutService) put(d *draft) (any, error) {
 
 	if !same {
 		r := d.withBeforeFrom(old, p.newRevision(old.Newest()))
-		r.TookKeptEnv = d.AtLevel() >= IntegrityLevel && !p.Shadowed && !SameEnvSet(old.Spec, p.Spec)
+		r.TookKeptEnv = d.AtLevel() >= IntegrityLevel && !p.Shadowed && !appspec.SameEnvSet(old.Spec, p.Spec)
 		d.addRevision(s, r)
 	}
 
@@ -223,7 +225,7 @@ func (p PutService) put(d *draft) (any, error) {
 
 // CheckConflicts returns why the routes, names or volumes of other services refuse a command, or nil.
 func (s *State) CheckConflicts(p PutService) error {
-	if p.Shadowed && s.PublicAPI.Enabled && p.Spec.publishes(httpsPort) { // only a service's port can be shadowed
+	if p.Shadowed && s.PublicAPI.Enabled && p.Spec.Publishes(httpsPort) { // only a service's port can be shadowed
 		return errPublicAPIPort
 	}
 	if err := s.CheckRoutes(p.Spec); err != nil && !p.Shadowed {

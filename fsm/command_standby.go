@@ -3,6 +3,8 @@ package fsm
 import (
 	"fmt"
 	"slices"
+
+	"orch/fsm/appspec"
 )
 
 // RequestStandby asks for a new standby copy of a key of BackupKeys, whatever its schedule says.
@@ -166,7 +168,7 @@ func (c ReportStandby) apply(d *draft) (any, error) {
 		}
 		run := &d.editBackup(b.Key).Run
 		run.Bytes, run.Since = c.Bytes, d.Stamp
-		if c.Copied && run.Method != StandbyDump {
+		if c.Copied && run.Method != appspec.StandbyDump {
 			run.Phase = StandbyCopied
 		}
 	}
@@ -190,7 +192,7 @@ func (c FreezeStandby) apply(d *draft) (any, error) {
 		b.Run.Deadline = c.Deadline
 
 		key := old.SourceKey()
-		if b.Run.Method == QuiescePause {
+		if b.Run.Method == appspec.QuiescePause {
 			d.editBackup(key).PausedUntil = c.Deadline
 			continue
 		}
@@ -216,7 +218,7 @@ func (c FreezeStandby) apply(d *draft) (any, error) {
 
 func (c ConfirmStandby) apply(d *draft) (any, error) {
 	records, err := d.activeStandby(c.ID, func(run StandbyRun) bool {
-		dumping := run.Method == StandbyDump && run.Phase == StandbyCopying
+		dumping := run.Method == appspec.StandbyDump && run.Phase == StandbyCopying
 		return run.From == c.Node && (run.Phase == StandbyFrozen || dumping)
 	})
 	if err != nil {
@@ -226,9 +228,9 @@ func (c ConfirmStandby) apply(d *draft) (any, error) {
 	for _, old := range records {
 		run, key := old.Run, old.SourceKey()
 		switch run.Method {
-		case QuiescePause:
+		case appspec.QuiescePause:
 			run.FreezeMS, d.editBackup(key).PausedUntil = c.PausedMS, d.Stamp
-		case QuiesceStop:
+		case appspec.QuiesceStop:
 			if !d.VolumeIdle(key) {
 				return nil, fmt.Errorf("%w: containers may still write to %s", ErrVolumeConflict, key)
 			}
@@ -272,7 +274,7 @@ func (c FinishStandby) apply(d *draft) (any, error) {
 	for i, old := range records {
 		run, b := old.Run, d.editBackup(old.Key)
 		b.recordRepair(run)
-		b.Standby = StandbyCopy{ID: run.ID, Node: run.To, Epoch: run.Epoch, At: run.At, Bytes: c.Bytes[i], Dump: run.Method == StandbyDump,
+		b.Standby = StandbyCopy{ID: run.ID, Node: run.To, Epoch: run.Epoch, At: run.At, Bytes: c.Bytes[i], Dump: run.Method == appspec.StandbyDump,
 			Slot: run.Slot, FreezeMS: run.FreezeMS}
 		d.recordCheckpointCopy(old.Key, b.Standby)
 		if run.ForCheckpoint {
@@ -345,7 +347,7 @@ func (d *draft) abortSupersededStandbys() {
 
 		// A dump has no epoch if its key had no record with an owner, as when it stands for all
 		// replicas. There is then no single directory whose replacement would supersede it.
-		if b.Run.Method == StandbyDump && b.Run.Epoch == 0 {
+		if b.Run.Method == appspec.StandbyDump && b.Run.Epoch == 0 {
 			continue
 		}
 
@@ -356,7 +358,7 @@ func (d *draft) abortSupersededStandbys() {
 			d.interruptStandby(b.Run, "the data of volume "+key+" were replaced during the copy")
 		case d.checkNotRestoring(key) != nil: // a new copy would replace the one that is being restored
 			d.interruptStandby(b.Run, "volume "+key+" is being restored")
-		case r.Moving() && b.Run.Method != StandbyDump:
+		case r.Moving() && b.Run.Method != appspec.StandbyDump:
 			d.interruptStandby(b.Run, "volume "+key+" began to move during the copy")
 		}
 	}

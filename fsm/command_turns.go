@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"orch/fsm/appspec"
 )
 
 // TakeTurns issues Count turns to a node and counts Served requests. Its result is the first turn,
@@ -128,7 +130,7 @@ func (d *draft) issueTurns(t TakeTurns) (uint64, error) {
 
 // addToBuckets adds a report to a copy of the buckets, and drops those that are older than the
 // window plus the cooldown.
-func addToBuckets(old []Bucket, report Bucket, sc Scale) []Bucket {
+func addToBuckets(old []Bucket, report Bucket, sc appspec.Scale) []Bucket {
 	keep := int64(sc.Window+sc.Cooldown)/1e9 + 1
 	for len(old) > 0 && old[0].Second <= report.Second-keep {
 		old = old[1:]

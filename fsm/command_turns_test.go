@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -34,7 +35,7 @@ func clusterWithServices(t *testing.T, count int) *State {
 	s := twoNodeCluster(t)
 	s = mustApply(t, s, SetLevel{Level: ResilienceLevel, Seen: s.Applied})
 	for i := range count {
-		spec := Spec{Name: fmt.Sprint("s", i), Image: "web", Hosts: []string{fmt.Sprintf("s%d.test", i)}}
+		spec := appspec.Spec{Name: fmt.Sprint("s", i), Image: "web", Hosts: []string{fmt.Sprintf("s%d.test", i)}}
 		s = mustApply(t, s, PutService{Spec: spec.WithDefaults()})
 	}
 	return s

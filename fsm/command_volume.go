@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"orch/fsm/appspec"
 )
 
 // ReportVolumes is a node's complete list of volume directories. Seen is the index of the state
@@ -75,7 +77,7 @@ func (v ExpectVolume) author() string { return v.By }
 func (v ImportVolume) author() string { return v.By }
 
 func checkVolumeKey(key string) error {
-	if _, _, ok := ParseVolumeKey(key); !ok {
+	if _, _, ok := appspec.ParseVolumeKey(key); !ok {
 		return fmt.Errorf("%w: invalid volume name %q: expected a name such as db-data, or db-data.2 for a replica", ErrOutOfRange, truncate(key))
 	}
 	return nil
@@ -272,7 +274,7 @@ func (s *State) VolumeRemovable(key, node string) error {
 	records := filter(s.Volumes, func(r VolumeRecord) bool { return keyCovers(key, r.Key) })
 	dirs := filter(s.Directories, func(dir VolumeDirectory) bool { return keyCovers(key, dir.Key) && dir.Remove == 0 && at(dir.Node) })
 
-	name, replica, _ := ParseVolumeKey(key)
+	name, replica, _ := appspec.ParseVolumeKey(key)
 	if users := s.VolumeUsers(name); len(users) > 0 && node == "" && replica == 0 {
 		owner, _ := s.VolumeOwner(name)
 		for i, user := range users {
@@ -363,13 +365,15 @@ func (s *State) VolumeImportable(key string) error {
 
 // checkImportScope refuses data for a key that no container would mount under that key.
 func (s *State) checkImportScope(key string) error {
-	name, replica, _ := ParseVolumeKey(key)
+	name, replica, _ := appspec.ParseVolumeKey(key)
 	_, recorded := s.Volume(key)
-	if slices.ContainsFunc(s.Volumes, func(r VolumeRecord) bool { return r.Name() == name && (r.Scope() == ScopeReplica) != (replica > 0) }) {
+	if slices.ContainsFunc(s.Volumes, func(r VolumeRecord) bool {
+		return r.Name() == name && (r.Scope() == appspec.ScopeReplica) != (replica > 0)
+	}) {
 		return fmt.Errorf("%w: volume %s has a different scope: use the name that 'orchctl volume ls' shows", ErrVolumeConflict, name)
 	}
 	for _, sv := range s.Services {
-		if v, uses := sv.Spec.Volume(name); uses && !recorded && (v.Scope != ScopeReplica || replica == 0) {
+		if v, uses := sv.Spec.Volume(name); uses && !recorded && (v.Scope != appspec.ScopeReplica || replica == 0) {
 			return fmt.Errorf("%w: service %s does not mount %s as a volume of scope cluster or replica: declare its scope first",
 				ErrVolumeConflict, sv.Name, key)
 		}

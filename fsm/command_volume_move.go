@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"orch/fsm/appspec"
 )
 
 // MoveVolume starts moving a volume, and those of its group at the same location, to a node. Seen
@@ -232,7 +234,7 @@ func (d *draft) pause(row Container, reason string) {
 	d.setReason(r, "", truncate(reason))
 	if r.Desired == Running {
 		r.Desired, r.DrainDeadline = Draining, d.Stamp
-		if sv.Spec.Protocol != TCP || d.AtLevel() >= ProjectLevel {
+		if sv.Spec.Protocol != appspec.TCP || d.AtLevel() >= ProjectLevel {
 			r.DrainDeadline += sv.Spec.PauseDrain().Milliseconds()
 		}
 	}

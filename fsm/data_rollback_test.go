@@ -3,6 +3,8 @@ package fsm
 import (
 	"slices"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 // failedTwice returns a shop in which deployments 2 and 3 have migrated db and files, and have then failed.
@@ -193,7 +195,7 @@ func TestMigrationsRunAgainAfterTheirDataWereRolledBack(t *testing.T) {
 	c := newShop(t, shopService("cache", 1))
 	admin := shopService("admin", 1)
 	admin.Before = []string{"migrate"}
-	newer := []Spec{admin, shopSeed(1), shopWeb(2)}
+	newer := []appspec.Spec{admin, shopSeed(1), shopWeb(2)}
 	c.deploy(c.checkpoint("db"), newer...)
 	c.do(StopService{Service: "cache", Stopped: true}, c.withDataTo(1))
 	c.rollOut()

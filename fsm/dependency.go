@@ -3,46 +3,24 @@ package fsm
 import (
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
+
+	"orch/fsm/appspec"
 )
-
-// The conditions in Spec.DependsOn. They apply to the newest revision of the dependency. One that
-// has completed meets all of them.
-const (
-	ConditionStarted   = "started"   // a container has been started, whether or not it is healthy
-	ConditionHealthy   = "healthy"   // its containers pass their health check
-	ConditionCompleted = "completed" // its containers have exited with code 0
-)
-
-const maxDependencies = 64
-
-// checkDependsOn validates the dependencies of a spec, as far as that needs no other service.
-func (s Spec) checkDependsOn(check func(ok bool, key string, value any, want string)) {
-	check(len(s.DependsOn) <= maxDependencies, "depends_on", len(s.DependsOn), fmt.Sprintf("at most %d services", maxDependencies))
-	for _, name := range sortedKeys(s.DependsOn) {
-		key := "depends_on." + name
-		condition, _ := s.dependencyOn(name)
-		check(ValidName(name), key, strconv.Quote(name), "the name of a service")
-		check(name != s.Name, key, "", "a service cannot depend on itself: remove the entry")
-		check(slices.Contains([]string{ConditionStarted, ConditionHealthy, ConditionCompleted}, condition), key,
-			strconv.Quote(s.DependsOn[name]), `"started", "healthy" or "completed"; add ":optional" to start even if it fails`)
-	}
-}
 
 // CheckDependencies returns a SpecError if spec would wait forever in this cluster.
-func (s *State) CheckDependencies(spec Spec) error {
-	var faults SpecError
+func (s *State) CheckDependencies(spec appspec.Spec) error {
+	var faults appspec.SpecError
 	for _, name := range sortedKeys(spec.DependsOn) {
 		want := ""
 		other, exists := s.Service(name)
-		condition, optional := spec.dependencyOn(name)
+		condition, optional := spec.DependencyOn(name)
 		switch path := s.dependencyPath(name, spec.Name, map[string]bool{}); {
 		case optional && (!exists || other.Removing):
 			continue
 		case !exists || other.Removing:
 			want = "no such service: add it to the file or apply it first, or remove the entry"
-		case condition == ConditionCompleted && !other.Spec.MayComplete():
+		case condition == appspec.ConditionCompleted && !other.Spec.MayComplete():
 			want = fmt.Sprintf("%s never completes: set run_once: true there, or wait for started or healthy", name)
 		case path != nil:
 			want = fmt.Sprintf("dependency cycle %s -> %s: remove one of these dependencies", spec.Name, strings.Join(path, " -> "))
@@ -50,7 +28,7 @@ func (s *State) CheckDependencies(spec Spec) error {
 			continue
 		}
 
-		faults = append(faults, Fault{Key: "depends_on." + name, Want: want})
+		faults = append(faults, appspec.Fault{Key: "depends_on." + name, Want: want})
 	}
 
 	if len(faults) == 0 {
@@ -99,7 +77,7 @@ func (s *State) unmetConditions(sv Service) []string {
 		return s.wakeDependencies(sv)
 	}
 	return filter(sortedKeys(sv.Spec.DependsOn), func(name string) bool {
-		condition, _ := sv.Spec.dependencyOn(name)
+		condition, _ := sv.Spec.DependencyOn(name)
 		return !s.meetsCondition(name, condition)
 	})
 }
@@ -134,12 +112,12 @@ func (s *State) meetsCondition(service, condition string) bool {
 		}
 	}
 
-	if condition == ConditionHealthy && !sv.Spec.RunOnce {
+	if condition == appspec.ConditionHealthy && !sv.Spec.RunOnce {
 		rolledOut := !outdated && healthy+finished >= sv.Decision.Desired
 		return healthy > 0 && (newest.Outcome == Good || rolledOut)
 	}
 
-	return condition == ConditionStarted && started
+	return condition == appspec.ConditionStarted && started
 }
 
 // hasStarted reports whether the row's container runs or has run.
@@ -160,8 +138,8 @@ func (s *State) dependencyWait(sv Service, visited map[string]bool) (reason stri
 	visited[sv.Name] = true
 	var waits []string
 	for _, name := range s.unmetDependencies(sv) {
-		condition, _ := sv.Spec.dependencyOn(name)
-		wait := name + map[string]string{ConditionStarted: " to start", ConditionHealthy: " to be healthy", ConditionCompleted: " to complete"}[condition]
+		condition, _ := sv.Spec.DependencyOn(name)
+		wait := name + map[string]string{appspec.ConditionStarted: " to start", appspec.ConditionHealthy: " to be healthy", appspec.ConditionCompleted: " to complete"}[condition]
 		if obstacle := s.dependencyObstacle(sv.Name, name, condition, visited); obstacle != "" {
 			return fmt.Sprintf("waiting for %s, but %s", wait, obstacle), true
 		}
@@ -181,7 +159,7 @@ func (s *State) dependencyObstacle(dependent, name, condition string, visited ma
 		return "it has been removed: apply it again, or remove it from depends_on"
 	case sv.Stopped:
 		return fmt.Sprintf("it is stopped: run 'orchctl start %s', or remove it from depends_on", name)
-	case condition == ConditionCompleted && !sv.Spec.MayComplete():
+	case condition == appspec.ConditionCompleted && !sv.Spec.MayComplete():
 		return "it no longer runs once: change the condition in depends_on"
 	case sv.Newest().Outcome == Failed:
 		return fmt.Sprintf("it has failed: see 'orchctl logs %s', then apply a fix or run 'orchctl restart %[1]s'", name)

@@ -1,30 +1,14 @@
 package fsm
 
-import (
-	"slices"
-	"strings"
-)
-
-// OptionalSuffix follows a condition in Spec.DependsOn if the wait also ends when the dependency has
-// failed.
-const OptionalSuffix = ":optional"
+import "slices"
 
 // dependencyFailures is how often a container of an optional dependency may be restarted before it
 // counts as failed. Its revision fails only after minutes.
 const dependencyFailures = 3
 
-// dependencyOn returns the condition of one of the dependencies, without OptionalSuffix.
-func (s Spec) dependencyOn(name string) (condition string, optional bool) {
-	return strings.CutSuffix(s.DependsOn[name], OptionalSuffix)
-}
-
-func (s Spec) hasOptionalDependency() bool {
-	return slices.ContainsFunc(sortedKeys(s.DependsOn), func(name string) bool { _, optional := s.dependencyOn(name); return optional })
-}
-
 // skipsDependency reports whether sv starts without a dependency that does not meet its condition.
 func (s *State) skipsDependency(sv Service, name string) bool {
-	_, optional := sv.Spec.dependencyOn(name)
+	_, optional := sv.Spec.DependencyOn(name)
 	return optional && s.dependencyFailed(name, map[string]bool{})
 }
 
@@ -50,7 +34,7 @@ func (s *State) dependencyFailed(name string, visited map[string]bool) bool {
 	}
 
 	return slices.ContainsFunc(s.unmetConditions(sv), func(next string) bool {
-		_, optional := sv.Spec.dependencyOn(next)
+		_, optional := sv.Spec.DependencyOn(next)
 		return !optional && s.dependencyFailed(next, visited)
 	})
 }

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 // shopCluster plays the users, the leader and the nodes of the project shop.
@@ -39,39 +41,40 @@ func (s *savedShop) load(t *testing.T, build func() *shopCluster) *shopCluster {
 	return &shopCluster{State: state, t: t}
 }
 
-func shopService(name string, version int) Spec {
+func shopService(name string, version int) appspec.Spec {
 	spec := privateSpec("shop", name)
 	spec.Image = fmt.Sprintf("%s:%d", name, version)
 	return spec
 }
 
 // shopWeb has a migration as its before command, and shopSeed is a one-time service.
-func shopWeb(version int) Spec {
+func shopWeb(version int) appspec.Spec {
 	spec := shopService("web", version)
 	spec.Before = []string{"migrate"}
 	return spec
 }
 
-func shopSeed(version int) Spec {
-	return Spec{Name: "seed", Project: "shop", Image: fmt.Sprint("seed:", version), RunOnce: true}.WithDefaults()
+func shopSeed(version int) appspec.Spec {
+	return appspec.Spec{Name: "seed", Project: "shop", Image: fmt.Sprint("seed:", version),
+		RunOnce: true}.WithDefaults()
 }
 
 // shopStore mounts a volume with a backup. The volume has the name of the service.
-func shopStore(name string, version int) Spec {
+func shopStore(name string, version int) appspec.Spec {
 	spec := mounting(shopService(name, version), name)
-	spec.Volumes[0].Backup = &Backup{}
+	spec.Volumes[0].Backup = &appspec.Backup{}
 	return spec.WithDefaults()
 }
 
 // newShop returns a cluster in which deployment 1 has rolled out db, version 1 of web, and more.
-func newShop(t *testing.T, more ...Spec) *shopCluster {
+func newShop(t *testing.T, more ...appspec.Spec) *shopCluster {
 	if len(more) == 0 {
 		return plainShop.load(t, func() *shopCluster { return buildShop(t) })
 	}
 	return buildShop(t, more...)
 }
 
-func buildShop(t *testing.T, more ...Spec) *shopCluster {
+func buildShop(t *testing.T, more ...appspec.Spec) *shopCluster {
 	c := &shopCluster{State: threeNodes(t, DeploymentLevel), t: t}
 	c.do(SetBackupRepository{Repository: BackupRepository{ID: "5fe1", Location: "/backups", Password: "sealed:01"}})
 	c.deploy(DeploymentRequest{}, append(more, shopStore("db", 1), shopWeb(1))...)
@@ -167,7 +170,7 @@ func (c *shopCluster) wantRunning(want ...string) {
 }
 
 // apply makes the changes of one apply.
-func (c *shopCluster) apply(r DeploymentRequest, specs ...Spec) {
+func (c *shopCluster) apply(r DeploymentRequest, specs ...appspec.Spec) {
 	c.t.Helper()
 	r.ID, r.Command = fmt.Sprint("apply-", c.Applied), CommandApply
 	for i, spec := range specs {
@@ -182,7 +185,7 @@ func (c *shopCluster) apply(r DeploymentRequest, specs ...Spec) {
 	}
 }
 
-func (c *shopCluster) deploy(r DeploymentRequest, specs ...Spec) {
+func (c *shopCluster) deploy(r DeploymentRequest, specs ...appspec.Spec) {
 	c.t.Helper()
 	c.apply(r, specs...)
 	c.rollOut()

@@ -1,6 +1,10 @@
 package fsm
 
-import "slices"
+import (
+	"slices"
+
+	"orch/fsm/appspec"
+)
 
 // sameImage reports whether two revisions run one image, as far as that is known.
 func sameImage(a, b Revision) bool {
@@ -22,9 +26,9 @@ func (s *State) BringsNewImage(sv Service) bool {
 	if hasRun && sameImage(good, newest) {
 		return false
 	}
-	return slices.ContainsFunc(sv.Spec.Volumes, func(v Volume) bool {
+	return slices.ContainsFunc(sv.Spec.Volumes, func(v appspec.Volume) bool {
 		_, had := good.Spec.Volume(v.Name)
-		return s.ScopeOf(v) != ScopeNode && (had || len(s.VolumeUsers(v.Name)) > 1)
+		return s.ScopeOf(v) != appspec.ScopeNode && (had || len(s.VolumeUsers(v.Name)) > 1)
 	})
 }
 

@@ -1,6 +1,10 @@
 package fsm
 
-import "testing"
+import (
+	"testing"
+
+	"orch/fsm/appspec"
+)
 
 func shopWithApp(t *testing.T, level int) *shopCluster {
 	c := newShop(t, shopService("app", 1))
@@ -64,7 +68,7 @@ func TestWayBackKnowsOfAnImageBeforeItsCheckpoint(t *testing.T) {
 func TestNewImagesDoNotPushOutRarerCheckpoints(t *testing.T) {
 	for level, want := range map[int]CheckpointStatus{IntegrityLevel: CheckpointExpired, ResilienceLevel: CheckpointStored} {
 		c := shopWithApp(t, level)
-		deploy := func(spec Spec) uint64 {
+		deploy := func(spec appspec.Spec) uint64 {
 			request := c.checkpoint("db")
 			c.deploy(request, spec)
 			return request.Checkpoint

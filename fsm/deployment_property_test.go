@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"orch/fsm/appspec"
 )
 
 func drawDeploymentRequest(t *rapid.T, h ProjectHistory) *DeploymentRequest {
@@ -18,7 +20,7 @@ func drawDeploymentRequest(t *rapid.T, h ProjectHistory) *DeploymentRequest {
 }
 
 // drawDeploymentCommand draws a command that records or undoes a deployment of shop. spec is of that project.
-func drawDeploymentCommand(t *rapid.T, s *State, spec Spec) Command {
+func drawDeploymentCommand(t *rapid.T, s *State, spec appspec.Spec) Command {
 	h, project := s.History("shop"), oneOf(t, "shop", "shop", "shop", "shop", "shop", "")
 	sv, _ := s.Service(spec.Name)
 	base, left, request := maybeStale(t, h.Latest().Number), sv.Newest().Number, drawDeploymentRequest(t, h)
@@ -90,11 +92,12 @@ func TestOnlySetEnvAndFailuresChangeVariables(t *testing.T) {
 			rollBack, _ := next.(RollBack)
 			for _, sv := range c.Services {
 				old, _ := before.Service(sv.Name)
-				if !SameEnvSet(old.Spec, sv.Spec) && !isCommand[SetEnv](next) && !rollBack.Failed && !old.Removing {
+				if !appspec.SameEnvSet(old.Spec, sv.Spec) && !isCommand[SetEnv](next) && !rollBack.Failed &&
+					!old.Removing {
 					t.Fatalf("%#v changed the variables of %s to %v", next, sv.Name, sv.Spec.EnvSet)
 				}
 				for _, r := range sv.Revisions {
-					if r.Build == sv.Newest().Build && !SameEnvSet(r.Spec, sv.Spec) && !sv.Spec.RunOnce {
+					if r.Build == sv.Newest().Build && !appspec.SameEnvSet(r.Spec, sv.Spec) && !sv.Spec.RunOnce {
 						t.Fatalf("after %#v, %s keeps the containers of revision %d", next, sv.Name, r.Number)
 					}
 				}

@@ -3,6 +3,8 @@ package fsm
 import (
 	"cmp"
 	"slices"
+
+	"orch/fsm/appspec"
 )
 
 // editHistory returns a writable copy of a project's history, which it adds if necessary. The pointer is
@@ -45,7 +47,7 @@ func (d *draft) editDeployments(project string, edit func(*Deployment)) {
 }
 
 // editEntries calls edit with the entries of a service in all deployments of its project.
-func (d *draft) editEntries(spec Spec, edit func(*DeployedService)) {
+func (d *draft) editEntries(spec appspec.Spec, edit func(*DeployedService)) {
 	d.editDeployments(spec.Project, func(deployment *Deployment) {
 		for i := range deployment.Services {
 			if entry := &deployment.Services[i]; entry.Name == spec.Name && entry.Revision != 0 {
@@ -197,13 +199,13 @@ func (d *draft) recordChange(sv Service, r DeploymentRequest) {
 }
 
 // remainingAfter keeps only as many names as the project may have services, because records are never refused.
-func (s *State) remainingAfter(spec Spec, r DeploymentRequest) []string {
-	names := filter(r.Remaining, func(name string) bool { return name != spec.Name && ValidName(name) })
+func (s *State) remainingAfter(spec appspec.Spec, r DeploymentRequest) []string {
+	names := filter(r.Remaining, func(name string) bool { return name != spec.Name && appspec.ValidName(name) })
 	return names[:min(len(names), max(s.Share(spec.Project).Addresses, len(s.ProjectServices(spec.Project))))]
 }
 
 // recordNoChange keeps a deployment from waiting for a service that turned out to need no change.
-func (d *draft) recordNoChange(spec Spec, r *DeploymentRequest) {
+func (d *draft) recordNoChange(spec appspec.Spec, r *DeploymentRequest) {
 	last := d.History(spec.Project).Latest().Request
 	if r != nil && last.ID == r.ID && slices.Contains(last.Remaining, spec.Name) {
 		d.editLatest(spec.Project).Request.Remaining = d.remainingAfter(spec, *r)

@@ -1,6 +1,10 @@
 package fsm
 
-import "strings"
+import (
+	"strings"
+
+	"orch/fsm/appspec"
+)
 
 // DeploymentRequest says which deployment the change of a service belongs to.
 type DeploymentRequest struct {
@@ -17,8 +21,8 @@ type DeploymentRequest struct {
 	Checkpoint   uint64 `json:"checkpoint,omitempty"`
 	NoCheckpoint bool   `json:"no_checkpoint,omitempty"`
 	// Atomic is set if it is undone after a failure. With Wait, the leader does that if the client is gone.
-	Atomic bool     `json:"atomic,omitempty"`
-	Wait   Duration `json:"wait,omitempty" level:"20"`
+	Atomic bool             `json:"atomic,omitempty"`
+	Wait   appspec.Duration `json:"wait,omitempty" level:"20"`
 	// Migrates is set if the command runs a migration, or starts another image on data that get a checkpoint.
 	Migrates bool `json:"migrates,omitempty" level:"20"`
 	// ImagesFrom is the project whose images it deploys, and ImagesCommit the commit that those were built from.

@@ -1,21 +1,24 @@
 package fsm
 
+import "orch/fsm/appspec"
+
 func sampleDeploymentRequest() *DeploymentRequest {
 	return &DeploymentRequest{ID: "r1", Command: CommandApply, Commit: "4f1c", Why: "release 2",
 		Remaining: []string{"worker"}, Checkpoint: 7, NoCheckpoint: true, Atomic: true,
 		ImagesFrom: "staging", ImagesCommit: "9e2d", Notes: []uint32{7}}
 }
 
-func sampleEnvSet() map[string]SetVariable {
-	return map[string]SetVariable{"TOKEN": {Value: "sealed:01", By: "alice", At: 3000, Attachment: sampleAttachment}}
+func sampleEnvSet() map[string]appspec.SetVariable {
+	return map[string]appspec.SetVariable{"TOKEN": {Value: "sealed:01", By: "alice", At: 3000,
+		Attachment: sampleAttachment}}
 }
 
-var sampleAttachment = Attachment{Database: "shop", Driver: "node",
+var sampleAttachment = appspec.Attachment{Database: "shop", Driver: "node",
 	RestoreHint: "orchctl postgres restore --database shop --at {time}"}
 
 // deploymentSamples all need DeploymentLevel.
 func deploymentSamples() map[string]Command {
-	spec := databaseSpec(Volume{Name: "a", Backup: &Backup{Checkpoint: CheckpointOff}})
+	spec := databaseSpec(appspec.Volume{Name: "a", Backup: &appspec.Backup{Checkpoint: appspec.CheckpointOff}})
 	request := sampleDeploymentRequest()
 	restored := []RestoredVolume{{Key: "db", From: RestoreSource{Key: "db", Backup: "4f1c"}}}
 	withEnv := databaseSpec()
@@ -48,12 +51,12 @@ func deploymentSamples() map[string]Command {
 		"150-advance-data-rollback": AdvanceDataRollback{Project: "shop", Index: 8, Failure: "node n1 is down"},
 		"151-set-env": SetEnv{Request: "r1", By: "alice", Why: "rotation",
 			Services: []ServiceEnv{{Service: "web", Base: 2, Values: map[string]string{"TOKEN": "sealed:01"},
-				Attachments: map[string]Attachment{"TOKEN": sampleAttachment}}}},
+				Attachments: map[string]appspec.Attachment{"TOKEN": sampleAttachment}}}},
 	}
 }
 
 func deploymentSnapshot() *State {
-	spec := databaseSpec(Volume{Name: "a", Backup: &Backup{Checkpoint: CheckpointRequired}})
+	spec := databaseSpec(appspec.Volume{Name: "a", Backup: &appspec.Backup{Checkpoint: appspec.CheckpointRequired}})
 	spec.EnvSet = sampleEnvSet()
 	standby := StandbyCopy{ID: 7, Node: "n2", At: 2000, ScheduledID: 3, ScheduledAt: 1000}
 	history := ProjectHistory{
@@ -75,7 +78,8 @@ func deploymentSnapshot() *State {
 			Replaced: true, Running: []string{"db"}},
 	}
 	revision := Revision{Number: 1, Build: 1, Spec: spec, SkipsBefore: true, DataRestored: true}
-	run := StandbyRun{ID: 9, From: "n1", To: "n3", Method: QuiescePause, Phase: StandbyCopying, ForCheckpoint: true}
+	run := StandbyRun{ID: 9, From: "n1", To: "n3", Method: appspec.QuiescePause, Phase: StandbyCopying,
+		ForCheckpoint: true}
 	return &State{Level: DeploymentLevel, Applied: 9,
 		Projects:  []Project{{Name: "shop", Settings: ProjectSettings{MaxShare: 50, LowPriority: true}}},
 		Services:  []Service{{Name: "db", Spec: spec, Revisions: []Revision{revision}, Size: ServiceSize{900, 80_000}}},

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 func TestOneApplyIsOneDeployment(t *testing.T) {
@@ -162,9 +164,9 @@ func TestProjectRollbackRunsNoMigration(t *testing.T) {
 }
 
 func TestProjectRollbackStartsAServerThatOnceCompleted(t *testing.T) {
-	server := func(version int) Spec {
+	server := func(version int) appspec.Spec {
 		spec := shopService("api", version)
-		spec.Restart = RestartOnFailure
+		spec.Restart = appspec.RestartOnFailure
 		return spec
 	}
 	c := newShop(t)

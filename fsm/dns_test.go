@@ -4,6 +4,8 @@ import (
 	"errors"
 	"slices"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 func sampleDNS() DNS {
@@ -33,7 +35,7 @@ func TestWithdrawnRecordsOutliveATokenButBlockALogout(t *testing.T) {
 }
 
 func TestWildcardsAreOrderedOnlyInTheLoginsZones(t *testing.T) {
-	s := &State{Services: []Service{{Spec: Spec{Hosts: []string{"*.a.example", "*.aa.example", "a.example", "www.a.example"}}}}}
+	s := &State{Services: []Service{{Spec: appspec.Spec{Hosts: []string{"*.a.example", "*.aa.example", "a.example", "www.a.example"}}}}}
 	expect := func(now int64, want ...string) {
 		t.Helper()
 		if got := s.ACMENames(now); !slices.Equal(got, want) {

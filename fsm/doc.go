@@ -5,7 +5,8 @@
 // command: it uses no clock, randomness, I/O or map order, so equal logs yield identical snapshots
 // on every node. A published *State is immutable, and readers may keep it indefinitely.
 //
-// The package does not depend on Raft, Docker or the network.
+// The package does not depend on Raft, Docker or the network. The spec of a service, with its defaults
+// and validation, is in the package appspec.
 //
 // A command passes through these files:
 //

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"orch/fsm/appspec"
 )
 
 // KeptEnv has the variables that a project keeps for an absent service: one that was removed, or has not been
@@ -12,16 +14,18 @@ import (
 type KeptEnv struct {
 	Project string `json:"project"`
 	// Service is the name that the values are sealed for. It is not reserved, so another project may have it.
-	Service    string                 `json:"service"`
-	NameInFile string                 `json:"name_in_file"`
-	Variables  map[string]SetVariable `json:"variables"`
+	Service    string                         `json:"service"`
+	NameInFile string                         `json:"name_in_file"`
+	Variables  map[string]appspec.SetVariable `json:"variables"`
 	// Index is the last index that changed it, and Size what it counts for in Usage.
 	Index uint64 `json:"index,omitempty"`
 	Size  int    `json:"size,omitempty"`
 }
 
 // Spec returns a spec with only these variables, which can be sealed and unsealed like any other.
-func (k KeptEnv) Spec() Spec { return Spec{Name: k.Service, Project: k.Project, EnvSet: k.Variables} }
+func (k KeptEnv) Spec() appspec.Spec {
+	return appspec.Spec{Name: k.Service, Project: k.Project, EnvSet: k.Variables}
+}
 
 // Names returns the sorted names of the variables.
 func (k KeptEnv) Names() []string { return sortedKeys(k.Variables) }
@@ -67,7 +71,7 @@ func (s *State) PresentService(project, service, nameInFile string) (Service, bo
 }
 
 // ReturningEnv returns the kept variables that a service gets if this spec is applied.
-func (s *State) ReturningEnv(spec Spec) (KeptEnv, bool) {
+func (s *State) ReturningEnv(spec appspec.Spec) (KeptEnv, bool) {
 	if _, present := s.PresentService(spec.Project, spec.Name, ""); present {
 		return KeptEnv{}, false
 	}
@@ -87,7 +91,7 @@ func (d *draft) putKeptEnv(k KeptEnv) {
 }
 
 // keepEnv gives the variables of a service that is being removed to its project.
-func (d *draft) keepEnv(spec Spec) {
+func (d *draft) keepEnv(spec appspec.Spec) {
 	if d.KeepsEnv(spec.Project) && len(spec.EnvSet) > 0 {
 		d.putKeptEnv(KeptEnv{Project: spec.Project, Service: spec.Name, NameInFile: spec.NameInFile(),
 			Variables: spec.EnvSet})
@@ -102,7 +106,7 @@ func (s *State) KeepsEnv(project string) bool {
 
 // takeEnvSet returns the variables that a command gives its service, and removes them from the kept ones. old is the
 // service so far.
-func (d *draft) takeEnvSet(p PutService, old Service) (map[string]SetVariable, error) {
+func (d *draft) takeEnvSet(p PutService, old Service) (map[string]appspec.SetVariable, error) {
 	own := d.ownEnvSet(p, old)
 	kept, returns := d.ReturningEnv(p.Spec)
 	isIgnored := p.IfAbsent && old.Name != ""
@@ -133,7 +137,7 @@ func (d *draft) takeEnvSet(p PutService, old Service) (map[string]SetVariable, e
 
 // ownEnvSet returns the variables of a service apart from the kept ones. Only a restore and a rehearsal bring their
 // own, because a SetEnv may have come after the request.
-func (s *State) ownEnvSet(p PutService, old Service) map[string]SetVariable {
+func (s *State) ownEnvSet(p PutService, old Service) map[string]appspec.SetVariable {
 	isRehearsed := s.IsRehearsal(p.Spec.Project) && (old.Name == "" || old.Removing)
 	switch {
 	case p.Shadowed || isRehearsed:
@@ -148,7 +152,7 @@ func (s *State) ownEnvSet(p PutService, old Service) map[string]SetVariable {
 
 // sealedFor returns a copy of the variables for a spec. If the service returns under another name, the proposer has
 // sealed them again into the spec. ok is false if they have changed since.
-func (k KeptEnv) sealedFor(spec Spec) (variables map[string]SetVariable, ok bool) {
+func (k KeptEnv) sealedFor(spec appspec.Spec) (variables map[string]appspec.SetVariable, ok bool) {
 	variables = maps.Clone(k.Variables)
 	if k.Service == spec.Name {
 		return variables, true
@@ -178,7 +182,10 @@ func (s *State) MissingKeptEnv(saved KeptEnv) (KeptEnv, error) {
 	}
 
 	saved.Variables = maps.Clone(saved.Variables)
-	maps.DeleteFunc(saved.Variables, func(name string, _ SetVariable) bool { _, has := current[name]; return has })
+	maps.DeleteFunc(saved.Variables, func(name string, _ appspec.SetVariable) bool {
+		_, has := current[name]
+		return has
+	})
 
 	switch {
 	case len(saved.Variables) == 0:

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 // setKept is setEnv for an absent service of the shop.
@@ -76,7 +78,8 @@ func TestKeptVariablesStayInTheirProject(t *testing.T) {
 	separated := shopService("shop-mail", 1)
 	separated.Separated.Services = map[string]string{"mail": "shop-mail"}
 	c.wantRefused(PutService{Spec: separated}, ErrStale, "variables")
-	separated.EnvSet = map[string]SetVariable{"TOKEN": {Value: "resealed", At: c.KeptEnv[0].Variables["TOKEN"].At}}
+	separated.EnvSet = map[string]appspec.SetVariable{"TOKEN": {Value: "resealed",
+		At: c.KeptEnv[0].Variables["TOKEN"].At}}
 	c.do(PutService{Spec: separated})
 	c.wantToken("resealed", "shop-mail")
 	c.wantKept()
@@ -111,7 +114,7 @@ func TestFailedSetEnvReturnsKeptVariablesToo(t *testing.T) {
 func TestRestoreReplacesNoKeptVariable(t *testing.T) {
 	c := shopAtLevel(t, IntegrityLevel)
 	saved := KeptEnv{Project: "shop", Service: "mail", NameInFile: "mail",
-		Variables: map[string]SetVariable{"TOKEN": {Value: "old"}, "MODE": {Value: "fast"}}}
+		Variables: map[string]appspec.SetVariable{"TOKEN": {Value: "old"}, "MODE": {Value: "fast"}}}
 	c.do(c.setKept("new", "mail"), RestoreKeptEnv{Kept: saved})
 	c.wantKept("mail=new")
 	if got := c.KeptEnv[0].Names(); len(got) != 2 {

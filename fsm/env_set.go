@@ -3,51 +3,21 @@ package fsm
 import (
 	"maps"
 	"slices"
+
+	"orch/fsm/appspec"
 )
-
-// SetVariable is an environment variable that 'orchctl env set' has given a service.
-type SetVariable struct {
-	Value string `json:"value"` // always stored sealed
-	By    string `json:"by,omitempty"`
-	At    int64  `json:"at,omitempty"` // timestamp, ms
-	// Attachment is set if the value is the URL of an attached database. It is no part of the containers.
-	Attachment Attachment `json:"attachment,omitzero" level:"19"`
-}
-
-// Environment returns all variables of a spec's containers. Those that a command has set win over the file's.
-func (s Spec) Environment() map[string]string {
-	env := map[string]string{}
-	maps.Copy(env, s.Env)
-	maps.Copy(env, s.SecretEnv)
-	for name, v := range s.EnvSet {
-		env[name] = v.Value
-	}
-	return env
-}
-
-// envSetValues returns EnvSet with nothing but the values.
-func (s Spec) envSetValues() map[string]SetVariable {
-	values := maps.Clone(s.EnvSet)
-	for name, v := range values {
-		values[name] = SetVariable{Value: v.Value}
-	}
-	return values
-}
-
-// SameEnvSet reports whether 'orchctl env set' has given two specs the same values.
-func SameEnvSet(a, b Spec) bool { return maps.Equal(a.envSetValues(), b.envSetValues()) }
 
 // isPastBefore reports whether the newest revision has a before command that it no longer waits for.
 func (sv Service) isPastBefore() bool { return len(sv.Spec.Before) > 0 && !sv.NeedsBeforeTask() }
 
 // rollbackBuild returns the build and the BeforeFrom of a rollback to a revision. The rollback keeps the variables
 // that were set since, so that revision's containers may not do.
-func (sv Service) rollbackBuild(to Revision, spec Spec) (build, beforeFrom uint64) {
+func (sv Service) rollbackBuild(to Revision, spec appspec.Spec) (build, beforeFrom uint64) {
 	newest := sv.Newest()
 	switch {
-	case SameEnvSet(to.Spec, spec), to.Spec.RunOnce, to.Spec.MayComplete() && sv.Completed():
+	case appspec.SameEnvSet(to.Spec, spec), to.Spec.RunOnce, to.Spec.MayComplete() && sv.Completed():
 		return to.Build, to.BeforeFrom
-	case SameContainers(sv.Spec, spec) && SameEnvSet(newest.Spec, spec) && sameImage(newest, to):
+	case appspec.SameContainers(sv.Spec, spec) && appspec.SameEnvSet(newest.Spec, spec) && sameImage(newest, to):
 		return newest.Build, to.TaskID()
 	}
 	return newest.Number + 1, to.TaskID()
@@ -57,8 +27,8 @@ func (sv Service) rollbackBuild(to Revision, spec Spec) (build, beforeFrom uint6
 func differsOnlyInEnvSet(a, b Revision) bool {
 	spec := a.Spec
 	spec.EnvSet = b.Spec.EnvSet
-	isRestart := SameEnvSet(a.Spec, b.Spec) && a.TaskID() != b.TaskID() // a set and its unset keep the TaskID
-	return !isRestart && SameSpec(spec, b.Spec) && sameImage(a, b)
+	isRestart := appspec.SameEnvSet(a.Spec, b.Spec) && a.TaskID() != b.TaskID() // a set and its unset keep the TaskID
+	return !isRestart && appspec.SameSpec(spec, b.Spec) && sameImage(a, b)
 }
 
 // variablesSource returns the revision whose variables a service gets when a failed rollout returns it to target.
@@ -124,7 +94,7 @@ func (d *draft) undoEnvRevision(service string, revision uint64, by, reason stri
 
 	earlier := sv.Revisions[i]
 	skipsBefore := sv.isPastBefore()
-	variables := sv.Spec.envSetAfterFailure(earlier.Spec)
+	variables := sv.Spec.EnvSetAfterFailure(earlier.Spec)
 	if maps.Equal(variables, sv.Spec.EnvSet) {
 		return
 	}

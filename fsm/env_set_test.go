@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"maps"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 // setEnv returns the command that gives services the variable TOKEN, or removes it if value is empty.
@@ -92,11 +94,11 @@ func TestSetEnvIsOneDeploymentWithoutMigrations(t *testing.T) {
 func TestVariableKeepsItsAuthorUntilItChanges(t *testing.T) {
 	c := newShop(t)
 	c.do(c.setEnv("one", "web"))
-	want := map[string]SetVariable{"TOKEN": {Value: "one", By: "alice", At: c.Stamp}}
+	want := map[string]appspec.SetVariable{"TOKEN": {Value: "one", By: "alice", At: c.Stamp}}
 	more := c.setEnv("one", "web")
 	more.By, more.Services[0].Values["MODE"] = "bob", "fast"
 	c.do(more)
-	want["MODE"] = SetVariable{Value: "fast", By: "bob", At: c.Stamp}
+	want["MODE"] = appspec.SetVariable{Value: "fast", By: "bob", At: c.Stamp}
 	if got := c.service("web").Spec.EnvSet; !maps.Equal(got, want) {
 		t.Errorf("variables = %v, want %v", got, want)
 	}
@@ -258,7 +260,9 @@ func TestSetVariablesWinAndAreMasked(t *testing.T) {
 	c.wantToken("postgres://app:hunter2-zq@db/shop", "web")
 	c.deployEnv("", "web")
 	c.wantToken("file", "web")
-	got := c.service("web").RedactSecrets("first-s3cret, hunter2-zq", func(s Spec) (Spec, error) { return s, nil })
+	got := c.service("web").RedactSecrets("first-s3cret, hunter2-zq", func(s appspec.Spec) (appspec.Spec, error) {
+		return s, nil
+	})
 	if got != "(secret), (secret)" {
 		t.Errorf("output = %q, want both values masked", got)
 	}

@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"orch/fsm/appspec"
 )
 
 // EnvUndo has what the last SetEnv of a project has replaced, for 'orchctl env rollback'. Revisions would not do,
@@ -26,13 +28,13 @@ type ReplacedEnv struct {
 	Service    string `json:"service"` // the name that the values are sealed for
 	NameInFile string `json:"name_in_file"`
 	// Earlier are the variables that were changed or removed, and Added the names of the new ones.
-	Earlier map[string]SetVariable `json:"earlier,omitempty"`
-	Added   []string               `json:"added,omitempty"`
+	Earlier map[string]appspec.SetVariable `json:"earlier,omitempty"`
+	Added   []string                       `json:"added,omitempty"`
 	// NewPasswordOf is the attached database, if any, that got a new URL. It no longer accepts the earlier one.
 	NewPasswordOf string `json:"new_password_of,omitempty"`
 }
 
-func newReplacedEnv(service, nameInFile string, before, after map[string]SetVariable) ReplacedEnv {
+func newReplacedEnv(service, nameInFile string, before, after map[string]appspec.SetVariable) ReplacedEnv {
 	r := ReplacedEnv{Service: service, NameInFile: nameInFile, Earlier: maps.Clone(before)}
 	for _, name := range sortedKeys(after) {
 		old, existed := before[name]
@@ -109,11 +111,11 @@ func (s *State) isEnvUndone(project string, r ReplacedEnv) bool {
 	if sv, present := s.PresentService(project, r.Service, r.NameInFile); present {
 		spec = sv.Spec
 	}
-	return r.NewPasswordOf == "" && SameEnvSet(spec, Spec{EnvSet: r.undo(spec.EnvSet)})
+	return r.NewPasswordOf == "" && appspec.SameEnvSet(spec, appspec.Spec{EnvSet: r.undo(spec.EnvSet)})
 }
 
 // undo returns a copy of some variables without this change.
-func (r ReplacedEnv) undo(current map[string]SetVariable) map[string]SetVariable {
+func (r ReplacedEnv) undo(current map[string]appspec.SetVariable) map[string]appspec.SetVariable {
 	variables := maps.Collect(maps.All(current))
 	maps.Copy(variables, r.Earlier)
 	for _, name := range r.Added {
@@ -123,7 +125,7 @@ func (r ReplacedEnv) undo(current map[string]SetVariable) map[string]SetVariable
 }
 
 // dropEnvUndoOf forgets the earlier values of a service that leaves its project, and takes its variables with it.
-func (d *draft) dropEnvUndoOf(spec Spec) {
+func (d *draft) dropEnvUndoOf(spec appspec.Spec) {
 	undo, exists := d.EnvUndo(spec.Project)
 	if !exists {
 		return

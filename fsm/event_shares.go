@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"orch/fsm/appspec"
 )
 
 // From DeploymentLevel on, each project has a share of the events, and so have its previews together, its
@@ -46,7 +48,7 @@ func (d *draft) shareOf(e Event) string {
 	case p.Preview.Rehearsal, subject == "rehearsal", strings.HasPrefix(e.Kind, "opened-backup-"):
 		return "rehearsals:" + cmp.Or(p.Preview.Parent, e.Project)
 	case p.IsPreview(), subject == "preview":
-		return PreviewsPrefix + cmp.Or(p.Preview.Parent, e.Project)
+		return appspec.PreviewsPrefix + cmp.Or(p.Preview.Parent, e.Project)
 	case e.share() == "" && (subject == "certificate" || subject == "image"): // scoped users cause these too
 		return subject + "s:"
 	}
@@ -77,7 +79,7 @@ func (s *State) sharedEventToDrop(next Event) int {
 	}
 
 	counts := func(e *Event) bool { return e.share() == share }
-	if !strings.HasPrefix(share, PreviewsPrefix) {
+	if !strings.HasPrefix(share, appspec.PreviewsPrefix) {
 		return eventToDrop(s.Events, next, counts)
 	}
 

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"orch/fsm/appspec"
 )
 
 // sharedEventLog has the projects shop and stage, two previews and a rehearsal of stage, and in each of them a
@@ -18,7 +20,7 @@ func sharedEventLog() *draft {
 			p.Preview.Parent, p.Preview.Rehearsal = "stage", name == "stage-r"
 		}
 		d.Projects = append(d.Projects, p)
-		d.Services = append(d.Services, Service{Name: name, Spec: Spec{Project: name}})
+		d.Services = append(d.Services, Service{Name: name, Spec: appspec.Spec{Project: name}})
 		d.Volumes = append(d.Volumes, VolumeRecord{Key: name, Project: name})
 	}
 	return d
@@ -113,7 +115,7 @@ func withProjects(d *draft, parent string, count int) (names []string) {
 		p := Project{Name: fmt.Sprintf("x%s-%03d", parent, i)}
 		p.Preview.Parent = parent
 		d.Projects, names = append(d.Projects, p), append(names, p.Name)
-		d.Services = append(d.Services, Service{Name: p.Name, Spec: Spec{Project: p.Name}})
+		d.Services = append(d.Services, Service{Name: p.Name, Spec: appspec.Spec{Project: p.Name}})
 	}
 	return names
 }
@@ -175,14 +177,15 @@ func TestProjectsWithoutServicesMakeRoomFirst(t *testing.T) {
 func TestImageAndCertificateEventsCountForTheirProject(t *testing.T) {
 	d := sharedEventLog()
 	d.Nodes = []Node{{ID: "n1"}}
-	d.Services[2].Revisions = []Revision{{Digest: "pulled", Spec: Spec{Hosts: []string{"a.example"}}}}
+	d.Services[2].Revisions = []Revision{{Digest: "pulled", Spec: appspec.Spec{Hosts: []string{"a.example"}}}}
 	d.Images = []KeptImage{{Key: "pulled"}, {Key: "pushed", ProjectNames: []ProjectImageName{{"stage-a", "app"}}}}
 	d.Certificates = []Certificate{{Names: []string{"a.example"}}}
 	for _, c := range []Command{HaveImage{Node: "n1", Key: "pulled", Failed: true, Reason: "x"},
 		HaveImage{Node: "n1", Key: "pushed", Has: true, Reason: "x"}, DropImage{Key: "pushed"},
 		EndOrder{Name: "a.example", Reason: "x"}} {
 		d.Events = nil
-		if _, err := c.apply(d); err != nil || len(d.Events) != 1 || d.Events[0].Share != PreviewsPrefix+"stage" {
+		if _, err := c.apply(d); err != nil || len(d.Events) != 1 ||
+			d.Events[0].Share != appspec.PreviewsPrefix+"stage" {
 			t.Errorf("%+v: events = %+v, %v; want one in the share of the previews of stage", c, d.Events, err)
 		}
 	}

@@ -3,6 +3,8 @@ package fsm
 import (
 	"slices"
 	"time"
+
+	"orch/fsm/appspec"
 )
 
 // maxExpectedFailures is how often a new container may fail before that counts as a crash loop. An
@@ -23,7 +25,7 @@ func (s *State) ExpectsContainer(sv Service) bool {
 			return false
 		}
 		// The others are unready for a reason that a new container would share, such as a lost database.
-		if s.InRotation(row) && !s.ExpectsRow(sv, row) && !sv.Spec.HasScope(ScopeReplica) {
+		if s.InRotation(row) && !s.ExpectsRow(sv, row) && !sv.Spec.HasScope(appspec.ScopeReplica) {
 			return false
 		}
 

@@ -1,6 +1,10 @@
 package fsm
 
-import "testing"
+import (
+	"testing"
+
+	"orch/fsm/appspec"
+)
 
 func TestExpectsContainer(t *testing.T) {
 	const now = 1_000_000
@@ -20,7 +24,7 @@ func TestExpectsContainer(t *testing.T) {
 	noRows := func(w world) { w.Containers = nil }
 	// An update has removed the row, because its volume is on another node.
 	displaced := func(w world) {
-		w.sv.Spec.Volumes = []Volume{{Name: "data", Target: "/data", Scope: ScopeCluster}}
+		w.sv.Spec.Volumes = []appspec.Volume{{Name: "data", Target: "/data", Scope: appspec.ScopeCluster}}
 		w.Nodes = append(w.Nodes, Node{ID: "n2", Status: NodeAlive})
 		w.Volumes = []VolumeRecord{{Key: "data", Node: "n2", State: VolumeReady}}
 		update(w)
@@ -29,8 +33,8 @@ func TestExpectsContainer(t *testing.T) {
 	preview := func(w world) { w.Projects = []Project{{Name: "p", Preview: Preview{Parent: "shop"}}} }
 	unready := func(w world) {
 		serving(w)
-		w.sv.Revisions[0].Spec.Ready = &Probe{Path: "/"}
-		w.sv.Spec.Ready = &Probe{Path: "/"}
+		w.sv.Revisions[0].Spec.Ready = &appspec.Probe{Path: "/"}
+		w.sv.Spec.Ready = &appspec.Probe{Path: "/"}
 	}
 	for name, c := range map[string]struct {
 		want bool
@@ -77,7 +81,7 @@ func TestExpectsContainer(t *testing.T) {
 		"woken":                    {true, func(w world) { noRows(w); preview(w) }},
 		"woken while still ending": {true, func(w world) { preview(w); w.row.Desired = Draining }},
 	} {
-		spec := Spec{Name: "web", Project: "p"}.WithDefaults()
+		spec := appspec.Spec{Name: "web", Project: "p"}.WithDefaults()
 		s := &State{Level: NewestLevel, Stamp: now, Nodes: []Node{{ID: "n1", Status: NodeAlive}},
 			Services:   []Service{{Name: "web", Spec: spec, Revisions: []Revision{{Number: 1, Build: 1, Spec: spec, Outcome: Good, Ended: 1}}}},
 			Containers: []Container{{Service: "web", Number: 1, Generation: 2, Node: "n1", Build: 1, Desired: Running, Observed: Running, Began: now - 1}},

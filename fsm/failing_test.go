@@ -3,21 +3,25 @@ package fsm
 import (
 	"errors"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 // resilienceSamples all need ResilienceLevel.
 func resilienceSamples() map[string]Command {
 	row := Row{Service: "web", Number: 2, Generation: 3, Seen: 42}
 	return map[string]Command{
-		"05-put-service-level-21-keep-alive": PutService{Spec: Spec{Name: "web", Image: "web", KeepAlive: new(false)}},
-		"20-renew-level-21-failing":          Renew{Row: row, Node: "n1", Build: 1, Failing: true},
-		"157-report-failing":                 ReportFailing{Row: row, Node: "n1", Failing: true},
-		"158-mark-unhealthy":                 MarkUnhealthy{Row: row, InRotation: true, Reason: "returned 503"},
-		"159-restart-unhealthy":              RestartUnhealthy{Row: row, Deadline: 1_700_000_000_000, Reason: "503"},
-		"164-record-reach":                   RecordReach{Row: row, Reach: ReachHTTP},
+		"05-put-service-level-21-keep-alive": PutService{Spec: appspec.Spec{Name: "web", Image: "web",
+			KeepAlive: new(false)}},
+		"20-renew-level-21-failing": Renew{Row: row, Node: "n1", Build: 1, Failing: true},
+		"157-report-failing":        ReportFailing{Row: row, Node: "n1", Failing: true},
+		"158-mark-unhealthy":        MarkUnhealthy{Row: row, InRotation: true, Reason: "returned 503"},
+		"159-restart-unhealthy":     RestartUnhealthy{Row: row, Deadline: 1_700_000_000_000, Reason: "503"},
+		"164-record-reach":          RecordReach{Row: row, Reach: ReachHTTP},
 
-		"05-put-service-level-21-workers": PutService{Spec: Spec{Name: "web", Image: "web", Scale: Scale{Workers: 4}}},
-		"09-place-level-21-build":         Place{Service: "web", Number: 2, Node: "n1", Port: 8001, Build: 1},
+		"05-put-service-level-21-workers": PutService{Spec: appspec.Spec{Name: "web", Image: "web",
+			Scale: appspec.Scale{Workers: 4}}},
+		"09-place-level-21-build": Place{Service: "web", Number: 2, Node: "n1", Port: 8001, Build: 1},
 
 		"165-take-turn-batch": TakeTurnBatch{Node: "n1", Epoch: 7, Entries: []TurnEntry{
 			{Service: "acts", Seq: 12, Count: 300, Served: 38, Busy: 4100, Worked: 730, Ago: 2},
@@ -27,7 +31,7 @@ func resilienceSamples() map[string]Command {
 }
 
 func failingSnapshot() *State {
-	spec := Spec{Name: "web", KeepAlive: new(false), Scale: Scale{Workers: 4}}
+	spec := appspec.Spec{Name: "web", KeepAlive: new(false), Scale: appspec.Scale{Workers: 4}}
 	web := Service{Name: "web", Spec: spec, FailingReplacedAt: 1_700_000_000_000, UnhealthyRestartAt: 1_700_000_000_000,
 		Revisions: []Revision{{Number: 1, Build: 1, Spec: spec, Reach: ReachPort}}}
 	row := Container{Service: "web", Number: 1, Generation: 1, Node: "n1", Port: 8000, Build: 1, Status: true,

@@ -1,44 +1,18 @@
 package fsm
 
 import (
-	"bytes"
-	"errors"
 	"strings"
 	"testing"
-)
 
-func TestFilesAreValidated(t *testing.T) {
-	conf := File{Target: "/etc/app.conf", Content: "x"}
-	for key, files := range map[string][]File{
-		"":                  {conf, {Target: "/etc/empty"}, {Target: "/data/app.conf", Content: "sealed:AQ", Encoding: Base64, Secret: true}},
-		"files":             make([]File, maxFiles+1),
-		"files[0].target":   {{Target: "etc/app.conf"}},
-		"files[1].target":   {conf, conf},
-		"files[2].target":   {conf, {Target: "/etc/other"}, {Target: "/etc/app.conf/below"}},
-		"files[0].encoding": {{Target: "/x", Encoding: "gzip"}},
-		"files[0].content":  {{Target: "/x", Encoding: Base64, Content: "?"}},
-		"files[0]":          {{Target: "/x", Content: strings.Repeat("x", MaxFiles)}, conf},
-		"files[1]":          {conf, {Target: "/x", Secret: true, Content: strings.Repeat("x", MaxFiles/2)}, {Target: "/y"}},
-	} {
-		s := Spec{Name: "a", Image: "x", Files: files, Volumes: []Volume{{Name: "data", Target: "/data"}}}
-		err := s.WithDefaults().Validate()
-		var faults SpecError
-		if errors.As(err, &faults) != (key != "") || key != "" && faults[0].Key != key {
-			t.Errorf("%s: %v", key, err)
-		}
-	}
-	taken := Spec{Name: "a", Image: "x", Files: []File{{Target: "/data"}}, Volumes: []Volume{{Name: "data", Target: "/data"}}}
-	if err := taken.WithDefaults().Validate(); err == nil {
-		t.Error("a file at a volume's target was accepted")
-	}
-}
+	"orch/fsm/appspec"
+)
 
 // The limit holds for any content, including characters that JSON escapes.
 func TestLargestFilesFitIntoACommand(t *testing.T) {
 	for _, text := range []string{"x", "\n", "<", "\x01", "é", `"`} {
-		s := Spec{Name: "a", Image: "x"}.WithDefaults()
+		s := appspec.Spec{Name: "a", Image: "x"}.WithDefaults()
 		for n := 1; ; n++ {
-			s.Files = []File{{Target: "/x", Content: strings.Repeat(text, 512*n)}}
+			s.Files = []appspec.File{{Target: "/x", Content: strings.Repeat(text, 512*n)}}
 			if s.Validate() != nil {
 				break
 			}
@@ -46,25 +20,5 @@ func TestLargestFilesFitIntoACommand(t *testing.T) {
 				t.Fatalf("%d of %q: %v", 512*n, text, err)
 			}
 		}
-	}
-}
-
-func TestFileKeepsItsBytes(t *testing.T) {
-	for _, want := range []string{"", "text\r\n", "\xff\x00\xfe", "\ufefftext"} {
-		got, err := FileOf("/x", []byte(want)).Bytes()
-		if err != nil || !bytes.Equal(got, []byte(want)) {
-			t.Errorf("%q is %q, %v", want, got, err)
-		}
-	}
-}
-
-func TestMapSecretsConvertsEachValueOnACopy(t *testing.T) {
-	s := Spec{SecretEnv: map[string]string{"A": "1"}, Files: []File{{Target: "/a", Content: "2"}, {Target: "/b", Content: "3", Secret: true}}}
-	got, err := s.MapSecrets(func(key, name, value string) (string, error) { return key + "|" + name + "|" + value, nil })
-	if err != nil || got.SecretEnv["A"] != "secret_env.A|A|1" || got.Files[0].Content != "2" || got.Files[1].Content != "files /b|/b|3" {
-		t.Errorf("converted spec = %+v, %v; want only the secret values converted", got, err)
-	}
-	if s.SecretEnv["A"] != "1" || s.Files[1].Content != "3" || !s.HasSecrets() || (Spec{Files: s.Files[:1]}).HasSecrets() {
-		t.Errorf("original spec = %+v, want it unchanged and with secrets", s)
 	}
 }

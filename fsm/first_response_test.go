@@ -3,6 +3,8 @@ package fsm
 import (
 	"errors"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 func firstResponseSample() ReportResponses {
@@ -10,7 +12,7 @@ func firstResponseSample() ReportResponses {
 }
 
 func firstResponseSnapshot() *State {
-	spec := Spec{Name: "web", Rollout: Rollout{MaxErrors: "5%"}}
+	spec := appspec.Spec{Name: "web", Rollout: appspec.Rollout{MaxErrors: "5%"}}
 	revision := Revision{Number: 2, Build: 2, Spec: spec, FirstResponse: FirstResponseAwaited, ResponseWaitFrom: 10_000}
 	web := Service{Name: "web", Spec: spec, Revisions: []Revision{revision}}
 	return &State{Level: ExplicitSettingsLevel, Applied: 9, Services: []Service{web}}
@@ -60,12 +62,12 @@ func TestFirstResponseOnlyMovesForward(t *testing.T) {
 
 func TestFirstResponseIsAwaitedWhileTheSameUpdateContinues(t *testing.T) {
 	for name, c := range map[string]struct {
-		change func(*Spec)
+		change func(*appspec.Spec)
 		want   FirstResponse
 	}{
-		"a longer wait": {func(s *Spec) { s.Rollout.HealthyWithin *= 2 }, FirstResponseAwaited},
-		"no limit":      {func(s *Spec) { s.Rollout.MaxErrors = "" }, ""},
-		"another image": {func(s *Spec) { s.Image = "acts:fixed" }, ""},
+		"a longer wait": {func(s *appspec.Spec) { s.Rollout.HealthyWithin *= 2 }, FirstResponseAwaited},
+		"no limit":      {func(s *appspec.Spec) { s.Rollout.MaxErrors = "" }, ""},
+		"another image": {func(s *appspec.Spec) { s.Image = "acts:fixed" }, ""},
 	} {
 		s := awaitingUpdate(t)
 		spec := s.Services[0].Spec

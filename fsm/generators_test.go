@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"pgregory.net/rapid"
+
+	"orch/fsm/appspec"
 )
 
 // logEntry is one entry of a random log.
@@ -38,23 +40,23 @@ var (
 
 // testScale gives one service a short window, so that its buckets expire within a log, and the
 // other the default. It never changes within a log.
-func testScale(service string) Scale {
+func testScale(service string) appspec.Scale {
 	if service == "users" {
-		return Scale{Min: 2, Max: 6, Window: Duration(4e9), Cooldown: Duration(3e9)}
+		return appspec.Scale{Min: 2, Max: 6, Window: appspec.Duration(4e9), Cooldown: appspec.Duration(3e9)}
 	}
-	return Scale{}
+	return appspec.Scale{}
 }
 
-func drawSpec(t *rapid.T, name string) Spec {
-	s := Spec{Name: name, Image: oneOf(t, "a:1", "a:2"), Scale: testScale(name)}
+func drawSpec(t *rapid.T, name string) appspec.Spec {
+	s := appspec.Spec{Name: name, Image: oneOf(t, "a:1", "a:2"), Scale: testScale(name)}
 	if drawUniform(t, 2) == 0 {
-		s.Env, s.Volumes = map[string]string{"A": "1", "B": "<é>"}, []Volume{{Name: "data", Target: "/data"}}
+		s.Env, s.Volumes = map[string]string{"A": "1", "B": "<é>"}, []appspec.Volume{{Name: "data", Target: "/data"}}
 	}
 	return s.WithDefaults()
 }
 
 // drawHostsAndRoutes sometimes gives a spec hosts, so that services compete for some of them.
-func drawHostsAndRoutes(t *rapid.T, s *State, spec Spec) Spec {
+func drawHostsAndRoutes(t *rapid.T, s *State, spec appspec.Spec) appspec.Spec {
 	if s.AtLevel() >= 6 {
 		spec.Hosts = oneOf(t, nil, []string{"a.example"}, []string{"*.example", "A.example."}, []string{"b.example", "a.example"})
 		spec.Routes = oneOf(t, []string{"/"}, []string{"/"}, []string{"/x", "/y"}, []string{"/x/"})
@@ -62,20 +64,20 @@ func drawHostsAndRoutes(t *rapid.T, s *State, spec Spec) Spec {
 	if s.AtLevel() >= 8 && drawUniform(t, 4) == 0 {
 		spec.Hosts, spec.Routes = nil, nil
 		if spec.Private = drawUniform(t, 2) == 0; !spec.Private {
-			spec.Protocol, spec.PublicPort = TCP, oneOf(t, 0, 1883, 5432)
+			spec.Protocol, spec.PublicPort = appspec.TCP, oneOf(t, 0, 1883, 5432)
 		}
 	}
 	return drawLifecycle(t, s, drawPortsAndAliases(t, s, spec))
 }
 
-var testJob = Job{Schedule: "@daily", Command: []string{"backup"}}
+var testJob = appspec.Job{Schedule: "@daily", Command: []string{"backup"}}
 
 // drawLifecycle sometimes lets a spec complete, wait for a service, or have a job.
-func drawLifecycle(t *rapid.T, s *State, spec Spec) Spec {
-	if s.AtLevel() >= ComposeLevel {
-		spec.RunOnce, spec.Restart = drawUniform(t, 4) == 0, oneOf(t, "", RestartOnFailure)
-		spec.DependsOn = oneOf(t, nil, nil, nil, map[string]string{oneOf(t, testServices...): oneOf(t, ConditionStarted, ConditionCompleted)})
-		spec.Jobs = oneOf(t, nil, map[string]Job{"backup": testJob}, map[string]Job{"backup": testJob, "vacuum": testJob})
+func drawLifecycle(t *rapid.T, s *State, spec appspec.Spec) appspec.Spec {
+	if s.AtLevel() >= appspec.ComposeLevel {
+		spec.RunOnce, spec.Restart = drawUniform(t, 4) == 0, oneOf(t, "", appspec.RestartOnFailure)
+		spec.DependsOn = oneOf(t, nil, nil, nil, map[string]string{oneOf(t, testServices...): oneOf(t, appspec.ConditionStarted, appspec.ConditionCompleted)})
+		spec.Jobs = oneOf(t, nil, map[string]appspec.Job{"backup": testJob}, map[string]appspec.Job{"backup": testJob, "vacuum": testJob})
 	}
 	return spec
 }
@@ -174,7 +176,7 @@ func drawCommand(t *rapid.T, s *State) Command {
 			spec.Project = "shop"
 			return drawDeploymentCommand(t, s, spec)
 		}},
-		{12 * (s.AtLevel() / ComposeLevel), func() Command { return drawJobCommand(t, s, service, node) }},
+		{12 * (s.AtLevel() / appspec.ComposeLevel), func() Command { return drawJobCommand(t, s, service, node) }},
 		{1, func() Command { return ManualScale{Service: service, Count: drawUniform(t, 12)} }},
 		{1, func() Command {
 			sv, _ := s.Service(service)
@@ -288,7 +290,7 @@ func drawRebootCommand(t *rapid.T, s *State, node string) Command {
 
 func drawPort(t *rapid.T) int {
 	if drawUniform(t, 16) == 0 {
-		return oneOf(t, 0, MaxPort, MaxPort+1)
+		return oneOf(t, 0, appspec.MaxPort, appspec.MaxPort+1)
 	}
 	return 8000 + drawUniform(t, 9)
 }
@@ -320,7 +322,7 @@ func drawRowCommand(t *rapid.T, s *State, c Container) Command {
 				Node: oneOf(t, c.Node, c.Node, c.Node, "n1"), Service: c.Service, Number: c.Number, Generation: r.Generation,
 				Created: oneOf(t, 0, c.Created, c.Created, c.Created-1), Phase: oneOf(t, of...),
 				LocalAddr: oneOf(t, "", "172.17.0.2:8000"), PortTaken: drawUniform(t, 6) == 0, Reason: drawReason(t), Fingerprint: drawFingerprint(t, s),
-				Completed: s.AtLevel() >= ComposeLevel && drawUniform(t, 3) == 0,
+				Completed: s.AtLevel() >= appspec.ComposeLevel && drawUniform(t, 3) == 0,
 			}
 		}
 	}
@@ -338,7 +340,7 @@ func drawRowCommand(t *rapid.T, s *State, c Container) Command {
 	renew := func() Command {
 		sv, _ := s.Service(c.Service)
 		port := 0
-		if s.AtLevel() >= ComposeLevel {
+		if s.AtLevel() >= appspec.ComposeLevel {
 			port = oneOf(t, 0, drawPort(t))
 		}
 		return Renew{Port: port, Row: r, Node: oneOf(t, c.Node, oneOf(t, testNodes...)), Build: maybeStale(t, sv.Newest().Build), Deadline: s.Stamp + 1000, Reason: drawReason(t)}

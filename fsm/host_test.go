@@ -2,92 +2,13 @@ package fsm
 
 import (
 	"errors"
-	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"orch/fsm/appspec"
 )
-
-func TestHostsAreValidated(t *testing.T) {
-	const name = "a name such as shop.example.com"
-	many := make([]string, MaxHosts+1)
-	for i := range many {
-		many[i] = fmt.Sprintf("s%d.example.com", i)
-	}
-	for _, c := range []struct {
-		hosts []string
-		want  string // part of the only fault; empty if the hosts are valid
-	}{
-		{[]string{"shop.example.com", "*.shop.example.com", "localhost", "my_shop.example", "xn--mnchen-3ya.de", "10.0.0.1", "4.example", "r3---sn-x.example"}, ""},
-		{[]string{"Shop.Example.com."}, ""},
-		{many[:MaxHosts], ""},
-		{many, "hosts: expected at most 100 entries, got 101; *.example.com"},
-		{[]string{""}, `hosts[0]: expected ` + name},
-		{[]string{"http://shop.example.com"}, `hosts[0]: expected only the name shop.example.com, got "http://shop.example.com"`},
-		{[]string{"https://shop.example.com:8443/"}, `only the name shop.example.com, got "https://shop.example.com:8443/"; it applies to every port`},
-		{[]string{"shop.example.com/x"}, `only the name shop.example.com, got "shop.example.com/x"; put paths under routes`},
-		{[]string{"shop.example.com:80"}, `only the name shop.example.com, got "shop.example.com:80"; it applies to every port`},
-		{[]string{"10.0.0.1:80"}, `only the name 10.0.0.1, got "10.0.0.1:80"; it applies to every port`},
-		{[]string{"::1"}, "omit hosts to serve an IPv6 address"},
-		{[]string{"[::1]:80"}, "omit hosts to serve an IPv6 address"},
-		{[]string{"*"}, "omit hosts to serve any host"},
-		{[]string{"*."}, "omit hosts to serve any host"},
-		{[]string{"shop.*.com"}, name},
-		{[]string{"*shop.example.com"}, name},
-		{[]string{"*.*.com"}, name},
-		{[]string{"shop..com"}, name},
-		{[]string{"-shop.com"}, name},
-		{[]string{"shop example"}, name},
-		{[]string{"münchen.de"}, name}, // package specfile converts it to Punycode first
-		{[]string{"10.0.1"}, name},
-		{[]string{"10.0.0.256"}, name},
-		{[]string{"*.0.0.1"}, name},
-		{[]string{strings.Repeat("a", 64) + ".com"}, name},
-		{[]string{strings.Repeat("a.", 127) + "com"}, name},
-		{[]string{"a.example", "b.example", "A.example."}, `hosts[2]: "A.example." duplicates hosts[0]: list it once`},
-	} {
-		err := Spec{Name: "shop", Image: "shop:1", Hosts: c.hosts}.WithDefaults().Validate()
-		var faults SpecError
-		switch {
-		case c.want == "" && err != nil:
-			t.Errorf("%.3q: %v", c.hosts, err)
-		case c.want != "" && (!errors.As(err, &faults) || len(faults) != 1 || !strings.Contains(err.Error(), c.want)):
-			t.Errorf("%.3q: %v, want %q", c.hosts, err, c.want)
-		}
-	}
-	wide := Spec{Name: "shop", Image: "shop:1", Hosts: many[:51], Routes: slices.Repeat([]string{"/x"}, 20)}.WithDefaults()
-	if err := wide.Validate(); err == nil || !strings.Contains(err.Error(), "at most 1000 combinations of hosts and routes, got 1020") {
-		t.Errorf("too many of both: %v", err)
-	}
-}
-
-// A valid host stays valid when it is normalized. An invalid one gets an explanation, and any name
-// suggested in it is valid.
-func FuzzHost(f *testing.F) {
-	for _, h := range []string{"shop.example.com", "*.Example.com.", "http://a.example:80/x?y#z", "::1", "10.0.0.1", "é.example", "*.", "a/b:c"} {
-		f.Add(h)
-	}
-	f.Fuzz(func(t *testing.T, h string) {
-		normal := NormalHost(h)
-		if ValidHost(h) {
-			if !ValidHost(normal) || NormalHost(normal) != normal || strings.ContainsAny(normal, "/: ") {
-				t.Errorf("%q becomes %q", h, normal)
-			}
-			return
-		}
-		want := expectedHost(h)
-		if proposed, ok := strings.CutPrefix(want, "only the name "); ok {
-			if proposed, _, _ = strings.Cut(proposed, "; "); !ValidHost(proposed) {
-				t.Errorf("%q: %s", h, want)
-			}
-		}
-		if want == "" {
-			t.Errorf("%q is refused without an explanation", h)
-		}
-	})
-}
 
 func putWithHosts(name string, hosts []string, routes ...string) PutService {
 	c := putWithRoutes(name, routes...)
@@ -129,7 +50,7 @@ func TestHostWithARouteBelongsToOneService(t *testing.T) {
 func TestRollBackSkipsTakenHosts(t *testing.T) {
 	s := mustApply(t, atLevel6(t), putWithHosts("shop", []string{"a.example", "b.example"}, "/", "/x"))
 	s = mustApply(t, s, putWithHosts("shop", []string{"c.example"}))
-	back := func(s *State) Spec {
+	back := func(s *State) appspec.Spec {
 		t.Helper()
 		sv, _ := s.Service("shop")
 		s = mustApply(t, s, RollBack{Service: "shop", Left: sv.Newest().Number, To: 1, Reason: "slow"})
@@ -170,8 +91,8 @@ func TestNoRouteHasTwoOwners(t *testing.T) {
 			sv, _ := s.Service(service)
 			newest := sv.Newest().Number
 			c := oneOf[Command](t,
-				PutService{Spec: drawHostsAndRoutes(t, s, Spec{Name: service, Image: "x"}.WithDefaults())},
-				PutService{Spec: drawHostsAndRoutes(t, s, Spec{Name: service, Image: "x"}.WithDefaults())},
+				PutService{Spec: drawHostsAndRoutes(t, s, appspec.Spec{Name: service, Image: "x"}.WithDefaults())},
+				PutService{Spec: drawHostsAndRoutes(t, s, appspec.Spec{Name: service, Image: "x"}.WithDefaults())},
 				RollBack{Service: service, Left: newest, To: newest - min(newest, uint64(1+drawUniform(t, 3)))},
 				RemoveService{Name: service},
 			)

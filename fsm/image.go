@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"orch/fsm/appspec"
 )
 
 // Image identifies what an image name resolved to. Unknown fields are empty.
@@ -20,7 +22,7 @@ func (p PutService) image() Image { return Image{p.ImageID, p.Fingerprint, p.Dig
 
 // Retagged reports whether s has the same image name as r, but the name now resolves to a different
 // image.
-func (r Revision) Retagged(s Spec, now Image) bool {
+func (r Revision) Retagged(s appspec.Spec, now Image) bool {
 	switch {
 	case r.Spec.Image != s.Image:
 		return false

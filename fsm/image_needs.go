@@ -3,6 +3,8 @@ package fsm
 import (
 	"fmt"
 	"slices"
+
+	"orch/fsm/appspec"
 )
 
 // NeededImages returns the keys of the images that a container uses, or may use without a further command. Only
@@ -36,7 +38,7 @@ func (s *State) imagesOfRows(sv Service) (keys []string) {
 
 // mayStartContainer reports whether the cluster may start a container of a service by itself.
 func (s *State) mayStartContainer(sv Service) bool {
-	if slices.ContainsFunc(sv.Spec.Volumes, func(v Volume) bool { return sv.Spec.Verifies(v.Name) }) {
+	if slices.ContainsFunc(sv.Spec.Volumes, func(v appspec.Volume) bool { return sv.Spec.Verifies(v.Name) }) {
 		return true
 	}
 	if sv.Completed() && len(sv.Spec.Jobs) == 0 {

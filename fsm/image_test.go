@@ -4,6 +4,8 @@ import (
 	"errors"
 	"slices"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 // atLevel5 returns twoNodeCluster at the level that tracks images. The image of acts is unresolved.
@@ -13,7 +15,7 @@ func atLevel5(t *testing.T) *State {
 }
 
 func putShop(more ...func(*PutService)) PutService {
-	c := PutService{Spec: Spec{Name: "shop", Image: "shop:7", Routes: []string{"/shop"}}.WithDefaults(), Digest: "sha256:d7"}
+	c := PutService{Spec: appspec.Spec{Name: "shop", Image: "shop:7", Routes: []string{"/shop"}}.WithDefaults(), Digest: "sha256:d7"}
 	for _, f := range more {
 		f(&c)
 	}
@@ -89,7 +91,7 @@ func TestHaveImage(t *testing.T) {
 func TestImageIsRecordedFromRunningContainer(t *testing.T) {
 	s := twoNodeCluster(t)
 	s = mustApply(t, s, SetLevel{Level: 4, Seen: s.Applied})
-	s = mustApply(t, s, PutService{Spec: Spec{Name: "shop", Image: "shop:7", Routes: []string{"/shop"}}.WithDefaults(), Fingerprint: "1:f7"})
+	s = mustApply(t, s, PutService{Spec: appspec.Spec{Name: "shop", Image: "shop:7", Routes: []string{"/shop"}}.WithDefaults(), Fingerprint: "1:f7"})
 	if len(s.Images) != 0 {
 		t.Errorf("below its level: %v", imageKeys(s))
 	}

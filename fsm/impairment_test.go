@@ -3,6 +3,8 @@ package fsm
 import (
 	"errors"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 func impairmentSamples() map[string]Command {
@@ -36,7 +38,7 @@ func observeBeat(t *testing.T, s *State, phase Phase) *State {
 }
 
 func TestImpairmentOutlastsRegistration(t *testing.T) {
-	s := clusterWithBeat(t, SpecMarks{})
+	s := clusterWithBeat(t, appspec.SpecMarks{})
 	mark := SetNodeImpaired{Node: "n1", Impaired: true, SilentSince: 7}
 	s = mustApply(t, s, mark)
 
@@ -52,7 +54,7 @@ func TestImpairmentOutlastsRegistration(t *testing.T) {
 }
 
 func TestSkippedRowStaysUntilItHasStopped(t *testing.T) {
-	s := observeBeat(t, clusterWithBeat(t, SpecMarks{}), Running)
+	s := observeBeat(t, clusterWithBeat(t, appspec.SpecMarks{}), Running)
 
 	if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, SkipStop{Row: beatRow(s).Row()}); !errors.Is(err, ErrStale) {
 		t.Fatalf("skipping the stop of a running row: %v, want ErrStale", err)
@@ -74,7 +76,7 @@ func TestSkippedRowStaysUntilItHasStopped(t *testing.T) {
 }
 
 func TestUnhealthyRowRestartsOnAnotherNode(t *testing.T) {
-	s := observeBeat(t, clusterWithBeat(t, SpecMarks{}), Running)
+	s := observeBeat(t, clusterWithBeat(t, appspec.SpecMarks{}), Running)
 
 	s = mustApply(t, s, RestartUnhealthy{Row: beatRow(s).Row(), Node: "n2"})
 	s = observeBeat(t, s, Stopped)

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"orch/fsm/appspec"
 )
 
 // Check returns the first invariant that s violates, or nil. Tests call it after every command, and
@@ -95,7 +97,7 @@ func checkRevisions(s *State) error {
 			last, builds[r.Build] = r.Number, true
 		}
 
-		if !SameSpec(sv.Newest().Spec, sv.Spec) {
+		if !appspec.SameSpec(sv.Newest().Spec, sv.Spec) {
 			return fmt.Errorf("the spec of %s differs from its revision %d", sv.Name, last)
 		}
 

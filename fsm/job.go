@@ -3,38 +3,11 @@ package fsm
 import (
 	"cmp"
 	"fmt"
-	"maps"
-	"regexp"
 	"slices"
-	"strconv"
-	"time"
 )
-
-const maxJobs = 20 // per service
 
 // maxJobRuns is how many runs of each job are kept, so that a service has about a hundred at most.
 const maxJobRuns = 5
-
-// Job is a command that runs on a schedule, in a new container of the service.
-type Job struct {
-	Schedule string `json:"schedule" yaml:"schedule"`
-	// Timezone is the IANA zone of the schedule. Empty means UTC.
-	Timezone string   `json:"timezone,omitempty" yaml:"timezone,omitempty"`
-	Command  []string `json:"command" yaml:"command"`
-	// Timeout limits one run; zero is no limit.
-	Timeout Duration `json:"timeout,omitempty" yaml:"timeout,omitempty"`
-	// Suspend turns the schedule off. A user can still request a run.
-	Suspend bool `json:"suspend,omitempty" yaml:"suspend,omitempty" level:"18"`
-}
-
-// ScheduleKey changes whenever the job's due times have to be computed again. That includes the end
-// of a suspension, whose runs are not made up.
-func (j Job) ScheduleKey() string {
-	if j.Suspend {
-		return "suspended"
-	}
-	return j.Schedule + " " + j.Zone()
-}
 
 // JobState is the cluster's record of a job. Its due times are wall-clock times (ms) that the leader
 // has computed, because cluster time may drift away from the time of day.
@@ -171,31 +144,6 @@ func (s *State) checkNoJobUses(key string) error {
 		return fmt.Errorf("%w: volume %s is in use by job %s: try again when its run has ended", ErrVolumeConflict, key, job)
 	}
 	return nil
-}
-
-var jobNameRE = regexp.MustCompile(`^[a-z][a-z0-9_-]{0,30}$`)
-
-func (s Spec) checkJobs(check func(ok bool, key string, value any, want string)) {
-	if len(s.Jobs) > maxJobs {
-		check(false, "jobs", len(s.Jobs), fmt.Sprintf("at most %d jobs", maxJobs))
-		return
-	}
-
-	for _, name := range slices.Sorted(maps.Keys(s.Jobs)) {
-		job, key := s.Jobs[name], "jobs."+name
-		check(jobNameRE.MatchString(name), key, strconv.Quote(name),
-			"a lower-case letter followed by up to 30 lower-case letters, digits, dashes and underscores")
-		if _, err := parseSchedule(job.Schedule); err != nil {
-			check(false, key+".schedule", strconv.Quote(job.Schedule), err.Error())
-		}
-
-		_, err := job.location()
-		check(err == nil, key+".timezone", strconv.Quote(job.Timezone), "an IANA time zone such as Europe/Berlin; omit it for UTC")
-		check(len(job.Command) > 0, key+".command", "", "required: give the program and its arguments as a list, such as [sh, -c, 'echo hello']")
-		checkCommand(check, key+".command", job.Command)
-		limit := time.Duration(job.Timeout)
-		check(limit == 0 || limit >= time.Second, key+".timeout", FormatDuration(limit), "at least 1s; omit it for no limit")
-	}
 }
 
 // checkJobRuns checks that a job has at most one active run, whose revision is known.

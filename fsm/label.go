@@ -1,10 +1,10 @@
 package fsm
 
 import (
-	"fmt"
-	"regexp"
 	"slices"
 	"strings"
+
+	"orch/fsm/appspec"
 )
 
 // ZoneLabel is the node label for zones. A service's containers are spread across zones first, and
@@ -44,7 +44,7 @@ func (n Node) Zone() string {
 }
 
 // Matches reports whether a node has the labels that a spec requires.
-func (n Node) Matches(s Spec) bool {
+func (n Node) Matches(s appspec.Spec) bool {
 	if len(s.Nodes) == 0 {
 		return true
 	}
@@ -59,25 +59,9 @@ func (n Node) Matches(s Spec) bool {
 
 // MissingLabels returns the labels that a spec requires, as "K=V K=V", if no member has them all.
 // Otherwise it returns "".
-func (s *State) MissingLabels(spec Spec) string {
+func (s *State) MissingLabels(spec appspec.Spec) string {
 	if slices.ContainsFunc(s.Nodes, func(n Node) bool { return n.Status != NodeLeft && n.Matches(spec) }) {
 		return ""
 	}
 	return strings.ReplaceAll(encodeLabels(spec.Nodes), ",", " ")
-}
-
-var (
-	labelRE = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._/-]{0,61}[A-Za-z0-9])?$`)
-	valueRE = regexp.MustCompile(`^([A-Za-z0-9]([A-Za-z0-9._/-]{0,61}[A-Za-z0-9])?)?$`)
-)
-
-// ValidLabel reports whether k=v is a valid node label.
-func ValidLabel(k, v string) bool { return labelRE.MatchString(k) && valueRE.MatchString(v) }
-
-// checkNodes validates the placement constraints of a spec.
-func (s Spec) checkNodes(check func(ok bool, key string, value any, want string)) {
-	for _, k := range sortedKeys(s.Nodes) {
-		check(ValidLabel(k, s.Nodes[k]), "nodes."+k, fmt.Sprintf("%q", s.Nodes[k]), "a valid node label such as disk: ssd")
-	}
-	check(s.Scale.PerNode >= 0, "scale.per_node", s.Scale.PerNode, "1 or more; omit it for no limit")
 }

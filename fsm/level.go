@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"orch/fsm/appspec"
 )
 
 // A level defines what the log and the snapshots of a cluster may contain. A node stops when it
@@ -16,15 +18,13 @@ import (
 //   - a field that was added later has the tag `level:"N"`, and is neither proposed nor set
 //     below that level;
 //   - the effect of an existing command may change only from a new level on.
+//
+// Levels 12 and 13 change what a spec means, so appspec defines them.
 
 // NewestLevel is the highest level that this release supports. Level 1 is the first release, which
 // predates levels. A release adds at most one level: until it is released, everything new goes into
 // this one (docs/develop.md, 'Change the replicated state').
 const NewestLevel = 23
-
-// ComposeLevel introduced what Compose files need, such as published ports, aliases, services that
-// run once and containers without limits, and scheduled jobs.
-const ComposeLevel = 13
 
 // BackupLevel introduced standby copies, backups, restores, readiness checks and what replicated
 // databases need.
@@ -90,28 +90,29 @@ func newerLevelError(err error, level int) error {
 // requires it.
 func RequiredLevel(c Command) (level int, key string) {
 	level, key = highestLevel(reflect.ValueOf(c), formats[c.Kind()].leveled, "")
-	if put, ok := c.(PutService); ok && level < ExplicitSettingsLevel && put.Spec.Rollout.Order == StartFirst {
-		return ExplicitSettingsLevel, "spec.rollout.order: " + StartFirst
+	if put, ok := c.(PutService); ok && level < ExplicitSettingsLevel && put.Spec.Rollout.Order == appspec.StartFirst {
+		return ExplicitSettingsLevel, "spec.rollout.order: " + appspec.StartFirst
 	}
 	if put, ok := c.(PutService); ok && level < ProjectLevel && strings.Contains(strings.Join(sortedKeys(put.Spec.SecretArgs), ""), "@") {
 		return ProjectLevel, "spec.secrets with @ in a name"
 	}
-	if put, ok := c.(PutService); ok && level < ProjectLevel && put.Spec.hasOptionalDependency() {
-		return ProjectLevel, "spec.depends_on with " + OptionalSuffix
+	if put, ok := c.(PutService); ok && level < ProjectLevel && put.Spec.HasOptionalDependency() {
+		return ProjectLevel, "spec.depends_on with " + appspec.OptionalSuffix
 	}
-	if put, ok := c.(PutService); ok && level < BackupLevel && slices.ContainsFunc(put.Spec.Volumes, Volume.restores) {
+	if put, ok := c.(PutService); ok && level < BackupLevel &&
+		slices.ContainsFunc(put.Spec.Volumes, appspec.Volume.Restores) {
 		return BackupLevel, "spec.volumes with if_lost: restore"
 	}
-	if put, ok := c.(PutService); ok && level < BackupLevel && slices.ContainsFunc(put.Spec.Volumes, Volume.BeginsEmpty) {
+	if put, ok := c.(PutService); ok && level < BackupLevel && slices.ContainsFunc(put.Spec.Volumes, appspec.Volume.BeginsEmpty) {
 		return BackupLevel, "spec.volumes with scope: replica and if_lost: begin"
 	}
-	if put, ok := c.(PutService); ok && level < ComposeLevel {
-		if value := put.Spec.composeLevelValue(); value != "" {
-			return ComposeLevel, "spec." + value
+	if put, ok := c.(PutService); ok && level < appspec.ComposeLevel {
+		if value := put.Spec.ComposeLevelValue(); value != "" {
+			return appspec.ComposeLevel, "spec." + value
 		}
 	}
-	if put, ok := c.(PutService); ok && level < ContainerOptionsLevel && put.Spec.namesUser() {
-		return ContainerOptionsLevel, "spec.user by name"
+	if put, ok := c.(PutService); ok && level < appspec.ContainerOptionsLevel && put.Spec.NamesUser() {
+		return appspec.ContainerOptionsLevel, "spec.user by name"
 	}
 	if set, ok := c.(SetBackupRepository); ok && strings.HasPrefix(set.Repository.Location, "sftp:") {
 		return ProjectLevel, "repository.location with sftp"

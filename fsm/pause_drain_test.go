@@ -3,6 +3,8 @@ package fsm
 import (
 	"testing"
 	"time"
+
+	"orch/fsm/appspec"
 )
 
 // gunicorn resets the connections in its listen backlog when it stops, so they get time to be served.
@@ -12,7 +14,8 @@ func TestPauseWaitsForTheConnectionsOfAComposeService(t *testing.T) {
 		project string
 		want    int64
 	}{{18, "shop", 2000}, {18, "", 0}, {17, "shop", 0}} {
-		spec := Spec{Name: "web", Protocol: TCP, Drain: Duration(time.Minute), Project: c.project}
+		spec := appspec.Spec{Name: "web", Protocol: appspec.TCP, Drain: appspec.Duration(time.Minute),
+			Project: c.project}
 		row := Container{Service: "web", Number: 1, Desired: Running, Observed: Running}
 		d := &draft{State: State{Level: c.level, Services: []Service{{Name: "web", Spec: spec}}, Containers: []Container{row}}}
 		d.pause(row, "its volume moves")

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"orch/fsm/appspec"
 )
 
 // The defaults and limits of previews.
@@ -17,9 +19,6 @@ const (
 	DefaultSleepAfter  = 15 * time.Minute
 	// MaxPreviewMemoryMiB limits each container of a preview. Its node sets it if the spec has no limit.
 	MaxPreviewMemoryMiB = 1024
-	// PreviewsPrefix, followed by a project's name, stands for all its previews in shared_with and in
-	// a UserScope.
-	PreviewsPrefix = "previews:"
 )
 
 // PreviewSettings are what an admin sets for the previews of a project.
@@ -34,8 +33,8 @@ type PreviewSettings struct {
 	Allow     []string          `json:"allow,omitempty"`
 	BasicAuth map[string]string `json:"basic_auth,omitempty"`
 	// Max and SleepAfter are 0 for their defaults.
-	Max        int      `json:"max,omitempty"`
-	SleepAfter Duration `json:"sleep_after,omitzero"`
+	Max        int              `json:"max,omitempty"`
+	SleepAfter appspec.Duration `json:"sleep_after,omitzero"`
 }
 
 // IsZero reports whether nothing is set. It makes empty lists encode like absent ones.
@@ -138,8 +137,8 @@ func (s *State) PreviewOnlyHosts() map[string]bool {
 	hosts := map[string]bool{}
 	for i := range s.Services {
 		for _, host := range s.Services[i].Spec.Hosts {
-			only, seen := hosts[NormalHost(host)]
-			hosts[NormalHost(host)] = (only || !seen) && s.IsPreview(s.Services[i].Spec.Project)
+			only, seen := hosts[appspec.NormalHost(host)]
+			hosts[appspec.NormalHost(host)] = (only || !seen) && s.IsPreview(s.Services[i].Spec.Project)
 		}
 	}
 	maps.DeleteFunc(hosts, func(_ string, only bool) bool { return !only })

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/docker/go-units"
+
+	"orch/fsm/appspec"
 )
 
 // PreviewData records the copy of the parent's volumes that a preview starts on.
@@ -69,7 +71,7 @@ func (s *State) VolumeExists(key string) bool {
 // under that name. The error says why existing data cannot be copied now.
 func (s *State) PreviewSource(project, key string) (VolumeRecord, error) {
 	p, _ := s.Project(project)
-	name, _, _ := ParseVolumeKey(key)
+	name, _, _ := appspec.ParseVolumeKey(key)
 	names := s.SeparatedNames(project).Volumes
 	for _, inFile := range sortedKeys(names) {
 		if names[inFile] == name {
@@ -97,7 +99,7 @@ func (s *State) PreviewSource(project, key string) (VolumeRecord, error) {
 	}
 
 	for _, sv := range s.ProjectServices(p.Preview.Parent) {
-		if v, ok := sv.Spec.Volume(name); ok && s.ScopeOf(v) == "" && !v.perNode() && len(s.DataLocations(name)) > 0 {
+		if v, ok := sv.Spec.Volume(name); ok && s.ScopeOf(v) == "" && !v.PerNode() && len(s.DataLocations(name)) > 0 {
 			return VolumeRecord{}, fmt.Errorf("%w: volume %s of %s has a directory on each node, so there is no single one to copy: give it scope: cluster, or scope: node to start empty",
 				ErrVolumeConflict, name, p.Preview.Parent)
 		}
@@ -147,11 +149,11 @@ func checkRoom(node string, needed, incoming, room int64) error {
 // previewCopyMethod returns how the parent's containers are frozen for the copy of a volume.
 func (s *State) previewCopyMethod(from VolumeRecord) string {
 	for _, member := range s.MoveGroup(from) {
-		if _, v, ok := s.BackupOwner(member.Key); ok && v.Backup.Method() == QuiesceStop {
-			return QuiesceStop
+		if _, v, ok := s.BackupOwner(member.Key); ok && v.Backup.Method() == appspec.QuiesceStop {
+			return appspec.QuiesceStop
 		}
 	}
-	return QuiescePause
+	return appspec.QuiescePause
 }
 
 func (s *State) projectOfKey(key string) string {
@@ -172,7 +174,7 @@ func (d *draft) delayNextPreviewCopy(ended StandbyRun) {
 		return
 	}
 	delay := min(previewDelayFactor*(d.Stamp-ended.At), maxPreviewDelay)
-	if ended.Method == QuiesceStop {
+	if ended.Method == appspec.QuiesceStop {
 		delay = max(delay, minPreviewDelayAfterStop)
 	}
 	d.editVolume(ended.Of).NextPreviewCopy = d.Stamp + delay

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"orch/fsm/appspec"
 )
 
 var dataAllowed = ProjectSettings{Previews: PreviewSettings{Domain: "preview.example", Data: true, Allow: []string{"192.0.2.0/24"}}}
@@ -24,9 +26,9 @@ func previewSetup() []Command {
 }
 
 // parentWithData returns a state in which shop runs on its volume data, on n1.
-func parentWithData(t *testing.T, backup *Backup) *State {
+func parentWithData(t *testing.T, backup *appspec.Backup) *State {
 	s := threeNodes(t, ProjectLevel)
-	put := withVolume("db", 1, Volume{Scope: ScopeCluster, Backup: backup})
+	put := withVolume("db", 1, appspec.Volume{Scope: appspec.ScopeCluster, Backup: backup})
 	put.Spec.Project = "shop"
 	for _, c := range append(previewSetup(), put) {
 		s = mustApply(t, s, c)
@@ -57,13 +59,13 @@ func changeProject(t *testing.T, s *State, name string, change func(*Project)) *
 }
 
 func previewDatabase() PutService {
-	return PutService{Spec: Spec{Name: "shop-p-db", Project: "shop-p", Image: "db:1", Private: true, Scale: Scale{Max: 1},
-		Volumes:   []Volume{{Name: "shop-p-data", Target: "/data"}},
-		Separated: Separated{Services: map[string]string{"db": "shop-p-db"}, Volumes: map[string]string{"data": "shop-p-data"}}}.WithDefaults()}
+	return PutService{Spec: appspec.Spec{Name: "shop-p-db", Project: "shop-p", Image: "db:1", Private: true, Scale: appspec.Scale{Max: 1},
+		Volumes:   []appspec.Volume{{Name: "shop-p-data", Target: "/data"}},
+		Separated: appspec.Separated{Services: map[string]string{"db": "shop-p-db"}, Volumes: map[string]string{"data": "shop-p-data"}}}.WithDefaults()}
 }
 
 func TestPreviewStartsOnlyOnACompleteCopy(t *testing.T) {
-	s, id := frozenForPreview(t, parentWithData(t, &Backup{Dump: []string{"dump"}}))
+	s, id := frozenForPreview(t, parentWithData(t, &appspec.Backup{Dump: []string{"dump"}}))
 	if row, _ := s.Container("db", 1); !s.PausedSince(row, s.Stamp) {
 		t.Error("failed checks of the parent count during its pause")
 	}
@@ -111,7 +113,7 @@ func TestPreviewCopyIsRefused(t *testing.T) {
 }
 
 func TestRemovingAPreviewEndsItsCopy(t *testing.T) {
-	s, id := frozenForPreview(t, parentWithData(t, &Backup{Quiesce: QuiesceStop}))
+	s, id := frozenForPreview(t, parentWithData(t, &appspec.Backup{Quiesce: appspec.QuiesceStop}))
 	s = mustApply(t, s, Observe{Node: "n1", Service: "db", Number: 1, Generation: 1, Phase: Stopped})
 	s = mustApply(t, s, RemovePreview{Parent: "shop", Name: "p"})
 	row, _ := s.Container("db", 1)

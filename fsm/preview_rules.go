@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"orch/fsm/appspec"
 )
 
 const (
@@ -23,12 +25,12 @@ func (s PreviewSettings) IsProtected() bool { return len(s.Allow)+len(s.BasicAut
 
 // check leaves Allow and BasicAuth to the API, which validates them like the keys of a spec.
 func (s PreviewSettings) check(check func(ok bool, key string, value any, want string)) {
-	isDomain := ValidHost(s.Domain) && s.Domain == NormalHost(s.Domain) && !strings.HasPrefix(s.Domain, "*") && !EndsInNumber(s.Domain)
+	isDomain := appspec.ValidHost(s.Domain) && s.Domain == appspec.NormalHost(s.Domain) && !strings.HasPrefix(s.Domain, "*") && !appspec.EndsInNumber(s.Domain)
 	isUsableDomain := isDomain && len(s.Domain) <= maxPreviewDomain
 	check(s.Domain == "" || isUsableDomain, "--preview-domain", fmt.Sprintf("%.80q", s.Domain),
 		"a domain in lower case and without *, such as preview.example.com")
 	check(s.Max >= 0 && s.Max <= maxPreviews, "--max-previews", s.Max, fmt.Sprintf("1 to %d, or 0 for the default", maxPreviews))
-	check(s.SleepAfter == 0 || s.IdleLimit() >= time.Second, "--sleep-after", FormatDuration(s.IdleLimit()), "at least 1s, or 0 for the default")
+	check(s.SleepAfter == 0 || s.IdleLimit() >= time.Second, "--sleep-after", appspec.FormatDuration(s.IdleLimit()), "at least 1s, or 0 for the default")
 	check(!s.Data || s.IsProtected(), "--preview-data", "", "previews with data must not be public: they need a password or addresses in --preview-auth")
 }
 
@@ -65,7 +67,8 @@ func (s *State) checkRemovableProject(p Project) error {
 // previewHosts returns the hosts that a preview may use for the names that it has, and for more.
 func (s *State) previewHosts(p Project, more ...string) (hosts []string) {
 	domain := s.PreviewSettingsOf(p).Domain
-	for _, name := range slices.Concat([]string{""}, p.Names, sortedKeys(s.SeparatedNames(p.Name).Services), more) {
+	for _, name := range slices.Concat([]string{""}, p.Names, sortedKeys(s.SeparatedNames(p.Name).Services),
+		more) {
 		hosts = append(hosts, p.Preview.Host(name, domain))
 	}
 	return hosts
@@ -73,7 +76,7 @@ func (s *State) previewHosts(p Project, more ...string) (hosts []string) {
 
 // checkPreviewRules keeps a preview's spec within its limits, and other specs away from previews.
 // Rollbacks and scaling need no check, because they stay within the specs that have passed this one.
-func (s *State) checkPreviewRules(spec Spec) error {
+func (s *State) checkPreviewRules(spec appspec.Spec) error {
 	p, _ := s.Project(spec.Project)
 	if p.IsPreview() {
 		if p.Preview.Removing {
@@ -107,18 +110,20 @@ func (s *State) checkPreviewRules(spec Spec) error {
 }
 
 // previewSpecProblem says what a spec has that a preview may not, or returns "".
-func (s *State) previewSpecProblem(p Project, spec Spec) string {
+func (s *State) previewSpecProblem(p Project, spec appspec.Spec) string {
 	hosts := s.previewHosts(p, append(sortedKeys(spec.Separated.Services), spec.Aliases...)...)
-	redirected := filter(sortedKeys(spec.Redirect), func(from string) bool { return !strings.HasPrefix(from, "/") })
+	redirected := filter(sortedKeys(spec.Redirect), func(from string) bool {
+		return !strings.HasPrefix(from, "/")
+	})
 	for _, host := range slices.Concat(spec.Hosts, redirected) {
-		if !slices.Contains(hosts, NormalHost(host)) || p.Preview.Rehearsal {
+		if !slices.Contains(hosts, appspec.NormalHost(host)) || p.Preview.Rehearsal {
 			return fmt.Sprintf("has the host %s: expected %s or %s", host, hosts[0], p.Preview.Host(spec.NameInFile(), s.PreviewSettingsOf(p).Domain))
 		}
 	}
 
 	for _, v := range spec.Volumes {
 		switch {
-		case v.Backup != nil || v.IfLost == IfLostRestore:
+		case v.Backup != nil || v.IfLost == appspec.IfLostRestore:
 			return fmt.Sprintf("has backup or 'if_lost: restore' for volume %s, but a preview has no backups", v.Name)
 		case !hasValue(spec.Separated.Volumes, v.Name):
 			return fmt.Sprintf("mounts the volume %s, which is not the preview's own", v.Name)

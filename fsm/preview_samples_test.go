@@ -1,6 +1,10 @@
 package fsm
 
-import "time"
+import (
+	"time"
+
+	"orch/fsm/appspec"
+)
 
 func previewSamples() map[string]Command {
 	return map[string]Command{
@@ -13,7 +17,7 @@ func previewSamples() map[string]Command {
 
 func previewSnapshot() *State {
 	settings := PreviewSettings{Domain: "preview.example", Data: true, SharedDatabase: true, Allow: []string{"192.0.2.0/24"},
-		BasicAuth: map[string]string{"team": "sealed:00"}, Max: 3, SleepAfter: Duration(time.Hour)}
+		BasicAuth: map[string]string{"team": "sealed:00"}, Max: 3, SleepAfter: appspec.Duration(time.Hour)}
 	return &State{Level: 18, Applied: 9, Projects: []Project{
 		{Name: "shop", Isolated: true, Settings: ProjectSettings{Previews: settings}},
 		{Name: "shop-pr-12", Isolated: true, Preview: Preview{Parent: "shop", Name: "pr-12", Expires: 1_700_604_800_000, Removing: true}},

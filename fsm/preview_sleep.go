@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"orch/fsm/appspec"
 )
 
 // PreviewSleep records whether a preview sleeps, and when it was last used.
@@ -67,11 +69,11 @@ func (s *State) wakeDependencies(sv Service) []string {
 		return nil
 	}
 	return filter(sortedKeys(sv.Spec.DependsOn), func(name string) bool {
-		condition, _ := sv.Spec.dependencyOn(name)
+		condition, _ := sv.Spec.DependencyOn(name)
 		other, exists := s.Service(name)
 		meantToRun := exists && !other.Stopped && !other.Removing
 		willComeUp := meantToRun && other.Newest().Outcome == Good && !other.Completed()
-		if !willComeUp || condition == ConditionCompleted {
+		if !willComeUp || condition == appspec.ConditionCompleted {
 			return false
 		}
 		if s.dependencyPath(name, sv.Name, map[string]bool{}) != nil { // they would wait for each other

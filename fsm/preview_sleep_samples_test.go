@@ -1,5 +1,7 @@
 package fsm
 
+import "orch/fsm/appspec"
+
 func previewSleepSamples() map[string]Command {
 	return map[string]Command{
 		"215-use-preview":      UsePreview{Project: "shop-pr-12", Node: "n1"},
@@ -9,7 +11,7 @@ func previewSleepSamples() map[string]Command {
 }
 
 func previewSleepSnapshot() *State {
-	spec := Spec{Name: "shop-pr-12-web", Project: "shop-pr-12"}
+	spec := appspec.Spec{Name: "shop-pr-12-web", Project: "shop-pr-12"}
 	sleep := PreviewSleep{LastUsed: 1_700_000_000_000, Asleep: true, Woke: 1_699_999_000_000, NoRoom: "no room"}
 	return &State{Level: 18, Applied: 9,
 		Services: []Service{{Name: spec.Name, Spec: spec, Stopped: true, Asleep: true, Revisions: []Revision{{Number: 1, Build: 1, Spec: spec}}}},

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"orch/fsm/appspec"
 )
 
 const sleeper = "shop-pr-1"
@@ -92,7 +94,8 @@ func TestWakingFollowsDependsOnWithOneEvent(t *testing.T) {
 	c := newSleepCluster(t)
 	c.deploy("db", nil)
 	c.deploy("cache", nil)
-	c.deploy("web", map[string]string{sleeper + "-db": ConditionHealthy, sleeper + "-cache": ConditionHealthy})
+	c.deploy("web", map[string]string{sleeper + "-db": appspec.ConditionHealthy,
+		sleeper + "-cache": appspec.ConditionHealthy})
 	c.do(StopService{Service: sleeper + "-cache", Stopped: true})
 	c.do(Stop{Row: c.row("cache").Row()}, Observe{Service: sleeper + "-cache", Number: 1, Generation: 1, Node: "n1", Phase: Stopped})
 	events := len(c.Events)

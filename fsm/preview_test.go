@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"orch/fsm/appspec"
 )
 
 func applyAll(t *testing.T, s *State, commands ...Command) *State {
@@ -25,7 +27,7 @@ func setPreviews(s *State, project string, settings PreviewSettings) PutProject 
 }
 
 // specInPreview returns a private service with a volume of its own.
-func specInPreview(project, name, volume string) Spec {
+func specInPreview(project, name, volume string) appspec.Spec {
 	spec := mounting(isolatedSpec(project, name), SeparatedName(project, volume, 0))
 	spec.Separated.Volumes, spec.Resources.MemoryMiB = map[string]string{volume: spec.Volumes[0].Name}, MaxPreviewMemoryMiB
 	return spec
@@ -47,23 +49,29 @@ func wantApplyError(t *testing.T, s *State, c Command, want string) {
 
 func TestPreviewSpecsStayWithinTheirLimits(t *testing.T) {
 	s := applyAll(t, clusterWithPreview(t), ReportVolumes{Node: "n1", Directories: []FoundDirectory{{Key: "shop-pr-found"}}})
-	for want, edit := range map[string]func(*Spec){
-		"":                      func(s *Spec) { *s = withRoute(*s, "api-pr-shop.cdn.example", "/") },
-		"has the host shop.":    func(s *Spec) { *s = withRoute(*s, "shop.example", "/api") },
-		"has the host x-shop":   func(s *Spec) { *s = withRoute(*s, "x-shop.cdn.example", "/") },
-		"has the host www":      func(s *Spec) { s.Redirect = map[string]string{"www.example": "https://example.com"} },
-		"every host":            func(s *Spec) { s.Private, s.Routes = false, []string{"/api"} },
-		"publishes a port":      func(s *Spec) { s.Ports = []PublishedPort{{Public: 5432, Container: 5432}} },
-		"has the job":           func(s *Spec) { s.Jobs = map[string]Job{"mail": {}} },
-		"has backup":            func(s *Spec) { s.Volumes[0].Backup = &Backup{} },
-		"if_lost":               func(s *Spec) { s.Volumes[0].IfLost = IfLostRestore },
-		"shared_with":           func(s *Spec) { s.SharedWith = []string{"shop"} },
-		"host path":             func(s *Spec) { s.Mounts = []Mount{{Source: "/srv"}} },
-		"not the preview's own": func(s *Spec) { s.Volumes[0].Name = "data" },
-		"must be called":        func(s *Spec) { s.Volumes[0].Name, s.Separated.Volumes["files"] = "data", "data" },
-		"called shop-pr-found":  func(s *Spec) { *s = specInPreview("shop-pr", "api", "found") },
-		"scale.max 2":           func(s *Spec) { s.Scale.Max = 2 },
-		"memory_mib 1025":       func(s *Spec) { s.Resources.MemoryMiB++ },
+	for want, edit := range map[string]func(*appspec.Spec){
+		"":                    func(s *appspec.Spec) { *s = withRoute(*s, "api-pr-shop.cdn.example", "/") },
+		"has the host shop.":  func(s *appspec.Spec) { *s = withRoute(*s, "shop.example", "/api") },
+		"has the host x-shop": func(s *appspec.Spec) { *s = withRoute(*s, "x-shop.cdn.example", "/") },
+		"has the host www": func(s *appspec.Spec) {
+			s.Redirect = map[string]string{"www.example": "https://example.com"}
+		},
+		"every host": func(s *appspec.Spec) { s.Private, s.Routes = false, []string{"/api"} },
+		"publishes a port": func(s *appspec.Spec) {
+			s.Ports = []appspec.PublishedPort{{Public: 5432, Container: 5432}}
+		},
+		"has the job":           func(s *appspec.Spec) { s.Jobs = map[string]appspec.Job{"mail": {}} },
+		"has backup":            func(s *appspec.Spec) { s.Volumes[0].Backup = &appspec.Backup{} },
+		"if_lost":               func(s *appspec.Spec) { s.Volumes[0].IfLost = appspec.IfLostRestore },
+		"shared_with":           func(s *appspec.Spec) { s.SharedWith = []string{"shop"} },
+		"host path":             func(s *appspec.Spec) { s.Mounts = []appspec.Mount{{Source: "/srv"}} },
+		"not the preview's own": func(s *appspec.Spec) { s.Volumes[0].Name = "data" },
+		"must be called": func(s *appspec.Spec) {
+			s.Volumes[0].Name, s.Separated.Volumes["files"] = "data", "data"
+		},
+		"called shop-pr-found": func(s *appspec.Spec) { *s = specInPreview("shop-pr", "api", "found") },
+		"scale.max 2":          func(s *appspec.Spec) { s.Scale.Max = 2 },
+		"memory_mib 1025":      func(s *appspec.Spec) { s.Resources.MemoryMiB++ },
 	} {
 		spec := specInPreview("shop-pr", "api", "files")
 		edit(&spec)
@@ -76,7 +84,7 @@ func TestCommandsThatWouldHarmAPreviewAreRefused(t *testing.T) {
 	s := clusterWithPreview(t)
 	s = applyAll(t, s, PutProject{Name: "shop-x", Isolated: true})
 	dependent := privateSpec("blog", "cron")
-	dependent.DependsOn = map[string]string{"shop-pr-app": ConditionStarted}
+	dependent.DependsOn = map[string]string{"shop-pr-app": appspec.ConditionStarted}
 	for want, c := range map[string]Command{
 		"is not a preview of shop": PutPreview{Parent: "shop", Name: "x"},
 		"has no preview":           RemovePreview{Parent: "shop", Name: "x"},

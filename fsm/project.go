@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"slices"
 	"sort"
-	"strconv"
 	"strings"
-	"unicode/utf8"
+
+	"orch/fsm/appspec"
 )
 
 // The errors of projects.
@@ -22,8 +22,6 @@ var (
 const (
 	// MaxProjects limits the records of projects. It equals the limit of services.
 	MaxProjects = MaxServiceAddress
-	// MaxProjectLength limits the name of a project.
-	MaxProjectLength = 63
 	// maxProjectEntries limits each list in the settings of a project.
 	maxProjectEntries = 100
 )
@@ -87,7 +85,7 @@ func (s ProjectSettings) Equal(other ProjectSettings) bool {
 
 // AllowsHost reports whether a host, which may be a wildcard, is one of Hosts or below one.
 func (s ProjectSettings) AllowsHost(host string) bool {
-	return slices.ContainsFunc(s.Hosts, func(pattern string) bool { return hostCovers(NormalHost(pattern), NormalHost(host)) })
+	return slices.ContainsFunc(s.Hosts, func(pattern string) bool { return hostCovers(appspec.NormalHost(pattern), appspec.NormalHost(host)) })
 }
 
 // AllowHostsCommand returns the command that adds hosts to the project's list, or "" if it allows them
@@ -114,32 +112,21 @@ func hostCovers(pattern, host string) bool {
 	return pattern == host || (wildcard && strings.HasSuffix(host, suffix))
 }
 
-// expectedProjectName describes a valid name of a project.
-const expectedProjectName = "a name of lower-case letters, digits, dashes and underscores, such as shop"
-
-// expectedOfProject says what an invalid name of a project lacks.
-func expectedOfProject(name string) string {
-	if length := utf8.RuneCountInString(name); length > MaxProjectLength {
-		return fmt.Sprintf("a name of at most %d characters; this one has %d", MaxProjectLength, length)
-	}
-	return expectedProjectName
-}
-
 // ValidateProject returns the faults of a project's name and settings, or nil.
 func ValidateProject(name string, s ProjectSettings) error {
 	var errs []error
 	check := func(ok bool, key string, value any, want string) {
 		if !ok {
-			errs = append(errs, fmt.Errorf("%s", Fault{key, fmt.Sprint(value), want}))
+			errs = append(errs, fmt.Errorf("%s", appspec.Fault{key, fmt.Sprint(value), want}))
 		}
 	}
 
-	check(ValidProjectName(name), "project", fmt.Sprintf("%.80q", name), expectedOfProject(name))
+	check(appspec.ValidProjectName(name), "project", fmt.Sprintf("%.80q", name), appspec.ExpectedOfProject(name))
 	check(len(s.Hosts) <= maxProjectEntries, "hosts", len(s.Hosts), fmt.Sprintf("at most %d entries", maxProjectEntries))
 	check(len(s.Ports) <= maxProjectEntries, "ports", len(s.Ports), fmt.Sprintf("at most %d entries", maxProjectEntries))
 
 	for _, host := range s.Hosts[:min(len(s.Hosts), maxProjectEntries)] {
-		check(ValidHost(host), "host", fmt.Sprintf("%.80q", host), "a name such as shop.example.com, or *.example.com for all its subdomains")
+		check(appspec.ValidHost(host), "host", fmt.Sprintf("%.80q", host), "a name such as shop.example.com, or *.example.com for all its subdomains")
 	}
 	for _, port := range s.Ports[:min(len(s.Ports), maxProjectEntries)] {
 		check(port >= 1 && port <= 65535, "port", port, "1 to 65535")
@@ -148,16 +135,6 @@ func ValidateProject(name string, s ProjectSettings) error {
 	check(s.MaxShare >= 0 && s.MaxShare <= 100, "max_share", s.MaxShare, "a percentage from 1 to 100")
 	s.Previews.check(check)
 	return errors.Join(errs...)
-}
-
-const maxSharedWith = 100
-
-func (s Spec) checkSharedWith(check func(ok bool, key string, value any, want string)) {
-	check(len(s.SharedWith) <= maxSharedWith, "shared_with", len(s.SharedWith), fmt.Sprintf("at most %d entries", maxSharedWith))
-	for i, project := range s.SharedWith[:min(len(s.SharedWith), maxSharedWith)] {
-		check(ValidProjectName(strings.TrimPrefix(project, PreviewsPrefix)), fmt.Sprintf("shared_with[%d]", i), strconv.Quote(project),
-			"the exact name of a project, such as shop-staging, or previews:shop-staging for its previews")
-	}
 }
 
 func findProject(s []Project, name string) (int, bool) {
@@ -185,7 +162,7 @@ func (s *State) HasIsolatedProject() bool {
 
 // MayCall reports whether a container of the project caller may call a service. The empty project
 // stands for containers that have none.
-func (s *State) MayCall(caller string, callee *Spec) bool {
+func (s *State) MayCall(caller string, callee *appspec.Spec) bool {
 	if caller == callee.Project {
 		return true
 	}
@@ -202,7 +179,7 @@ func (s *State) MayCall(caller string, callee *Spec) bool {
 	if !from.Preview.NameWasListed && slices.Contains(callee.SharedWith, caller) {
 		return true
 	}
-	return from.IsPreview() && slices.Contains(callee.SharedWith, PreviewsPrefix+from.Preview.Parent)
+	return from.IsPreview() && slices.Contains(callee.SharedWith, appspec.PreviewsPrefix+from.Preview.Parent)
 }
 
 // ProjectServices returns the services of a project, including those that are being deleted.

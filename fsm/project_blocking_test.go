@@ -3,6 +3,8 @@ package fsm
 import (
 	"slices"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 func listedPreviewSnapshot() *State {
@@ -25,7 +27,7 @@ func TestSharedWithBlocksNoPreview(t *testing.T) {
 	if s.MayCall("shop-beta", &mail) {
 		t.Error("the preview has the access that was meant for a project of its name")
 	}
-	if !s.MayCall("shop-beta", &Spec{Project: "staging", SharedWith: []string{"previews:shop"}}) {
+	if !s.MayCall("shop-beta", &appspec.Spec{Project: "staging", SharedWith: []string{"previews:shop"}}) {
 		t.Error("the preview may not call what is shared with all previews")
 	}
 	s = applyAll(t, s, RemovePreview{Parent: "shop", Name: "beta"}, PurgePreview{Project: "shop-beta"})
@@ -36,7 +38,7 @@ func TestSharedWithBlocksNoPreview(t *testing.T) {
 
 func TestReferencesToAnotherProjectBlockNothing(t *testing.T) {
 	referrer := isolatedSpec("staging", "cron")
-	referrer.DependsOn = map[string]string{"wiki-db": ConditionStarted + OptionalSuffix}
+	referrer.DependsOn = map[string]string{"wiki-db": appspec.ConditionStarted + appspec.OptionalSuffix}
 	referrer.SharedWith = []string{"wiki", "previews:wiki"}
 	referrer.Aliases = []string{"wiki-db", "db"}
 	db := specInPreview("wiki", "db", "data")
@@ -49,7 +51,7 @@ func TestReferencesToAnotherProjectBlockNothing(t *testing.T) {
 
 func TestErrorsNameThePreviewThatBlocks(t *testing.T) {
 	s := clusterWithPreview(t)
-	for _, spec := range []Spec{
+	for _, spec := range []appspec.Spec{
 		privateSpec("shop", "shop-pr-app"),
 		mounting(privateSpec("shop", "cron"), "shop-pr-data"),
 		withRoute(privateSpec("shop", "site"), "pr-shop.cdn.example", "/"),

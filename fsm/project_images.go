@@ -3,6 +3,8 @@ package fsm
 import (
 	"fmt"
 	"slices"
+
+	"orch/fsm/appspec"
 )
 
 // ImageKeyPrefix, followed by the first digits of its key, names a pushed image in any project.
@@ -27,7 +29,7 @@ func (s *State) ProjectImage(project, name string) (KeptImage, bool) {
 
 // IsForeignImage reports whether only other projects than the spec's have pushed an image. A tag
 // that the push has left on a node's engine must then not lead the spec to it.
-func (s *State) IsForeignImage(spec Spec, key string) bool {
+func (s *State) IsForeignImage(spec appspec.Spec, key string) bool {
 	i, _ := s.Image(key)
 	if len(i.ProjectNames) == 0 || len(i.Pushed) > 0 ||
 		slices.ContainsFunc(i.ProjectNames, func(n ProjectImageName) bool { return n.Project == spec.Project }) {

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"slices"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 func TestImageNamesOfProjects(t *testing.T) {
@@ -24,7 +26,7 @@ func TestImageNamesOfProjects(t *testing.T) {
 		t.Errorf("app is %v, and %v are wanted; want %v", got, s.WantedImages(), want)
 	}
 	for key, foreign := range map[string]bool{"1:a1": false, "1:b0": true, "1:c0": false, "1:ff": false} {
-		if got := s.IsForeignImage(Spec{Project: "a", Image: "app"}, key); got != foreign {
+		if got := s.IsForeignImage(appspec.Spec{Project: "a", Image: "app"}, key); got != foreign {
 			t.Errorf("IsForeignImage(a, %s) = %v", key, got)
 		}
 	}
@@ -42,7 +44,7 @@ func TestImageNamesOfProjects(t *testing.T) {
 func TestAnotherServiceDoesNotRenameAnImage(t *testing.T) {
 	s := projectCluster(t)
 	for _, step := range []struct {
-		spec        Spec
+		spec        appspec.Spec
 		image, want string
 	}{
 		{privateSpec("shop", "api"), "old.example/app", "old.example/app"},

@@ -3,6 +3,8 @@ package fsm
 import (
 	"slices"
 	"strings"
+
+	"orch/fsm/appspec"
 )
 
 // MaxProjectNames limits Project.Names and Project.DeletableVolumes. Beyond it, the oldest are dropped.
@@ -25,7 +27,7 @@ func (p *Project) define(names []string) {
 
 // recordProject updates the records for a spec that has passed checkOwnership. old is the spec that
 // it replaces.
-func (d *draft) recordProject(old, spec Spec, restored bool) error {
+func (d *draft) recordProject(old, spec appspec.Spec, restored bool) error {
 	if d.AtLevel() < ProjectLevel {
 		return nil
 	}
@@ -67,7 +69,7 @@ func (d *draft) recordProject(old, spec Spec, restored bool) error {
 
 // WithProjectNames returns a spec with the separated names that apply in its containers. Specs of an
 // isolated project do not list them, so that a new service does not replace the others' containers.
-func (s *State) WithProjectNames(spec Spec) Spec {
+func (s *State) WithProjectNames(spec appspec.Spec) appspec.Spec {
 	if s.IsIsolated(spec.Project) {
 		spec.Separated.Services = s.SeparatedNames(spec.Project).Services
 	}
@@ -84,14 +86,4 @@ func (s *State) NameStaysInside(project, name string) bool {
 		return !isService || slices.Contains(p.Names, name)
 	}
 	return slices.Contains(p.Names, name)
-}
-
-// NameInFile returns the name that a service has in its project's file.
-func (s Spec) NameInFile() string {
-	for _, plain := range sortedKeys(s.Separated.Services) {
-		if s.Separated.Services[plain] == s.Name {
-			return plain
-		}
-	}
-	return s.Name
 }

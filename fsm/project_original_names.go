@@ -3,6 +3,8 @@ package fsm
 import (
 	"fmt"
 	"slices"
+
+	"orch/fsm/appspec"
 )
 
 // The values of OriginalName.Kind.
@@ -36,7 +38,7 @@ type OriginalName struct {
 func (o OriginalName) Validate() error {
 	knownKind := o.Kind == OriginalProject || o.Kind == OriginalService || o.Kind == OriginalVolume
 	validOriginal := o.Original != "" && max(len(o.Original), len(o.Key)) <= MaxOriginalLength
-	if !knownKind || !ValidProjectName(o.Name) || !validOriginal {
+	if !knownKind || !appspec.ValidProjectName(o.Name) || !validOriginal {
 		return fmt.Errorf("%w: original_names: expected a project, service or volume with an original of 1 to %d bytes, "+
 			"got %.20q %.80q with %.80q", ErrOutOfRange, MaxOriginalLength, o.Kind, o.Name, o.Original)
 	}

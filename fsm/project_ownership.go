@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"orch/fsm/appspec"
 )
 
 // SharedUse is a host or a volume that a spec begins to use although another project has it.
@@ -42,7 +44,7 @@ func describeProject(project string) string {
 }
 
 // SharedUses lists what a spec would begin to share with other projects.
-func (s *State) SharedUses(spec Spec) (uses []SharedUse) {
+func (s *State) SharedUses(spec appspec.Spec) (uses []SharedUse) {
 	seen := map[SharedUse]bool{}
 	add := func(kind, name, project string) {
 		use := SharedUse{kind, name, project, s.IsIsolated(project) || s.IsIsolated(spec.Project)}
@@ -76,7 +78,7 @@ func (s *State) SharedUses(spec Spec) (uses []SharedUse) {
 
 // otherHostUsers returns the other projects that serve some requests for a host. A service without
 // hosts only gets what no host claims, so it shares only with its like.
-func (s *State) otherHostUsers(spec Spec, host string) (projects []string) {
+func (s *State) otherHostUsers(spec appspec.Spec, host string) (projects []string) {
 	for i := range s.Services {
 		other := &s.Services[i]
 		if other.Name == spec.Name || other.Removing || other.Spec.Project == spec.Project || !other.Spec.Public() {
@@ -86,7 +88,7 @@ func (s *State) otherHostUsers(spec Spec, host string) (projects []string) {
 		// An admin has chosen the domain of a preview, so a wildcard above it is no accident.
 		wildcards := !s.IsPreview(spec.Project) && !s.IsPreview(other.Spec.Project)
 		overlaps := func(theirs string) bool {
-			theirs = NormalHost(theirs)
+			theirs = appspec.NormalHost(theirs)
 			if theirs == host {
 				return true
 			}
@@ -305,9 +307,9 @@ func (s *State) checkIsolatedNames(p PutService) error {
 }
 
 // checkNewNamesFree refuses a spec of an isolated project that would reserve another project's name.
-func (s *State) checkNewNamesFree(spec Spec) error {
+func (s *State) checkNewNamesFree(spec appspec.Spec) error {
 	for _, plain := range sortedKeys(spec.Separated.Services) {
-		if err := s.checkServiceOwner(PutService{Spec: Spec{Name: spec.Separated.Services[plain], Project: spec.Project}}); err != nil {
+		if err := s.checkServiceOwner(PutService{Spec: appspec.Spec{Name: spec.Separated.Services[plain], Project: spec.Project}}); err != nil {
 			return err
 		}
 	}
@@ -327,7 +329,7 @@ func (s *State) checkNewNamesFree(spec Spec) error {
 
 // withCurrentProject returns the spec of a rollback, which undoes neither an adoption nor a change of
 // who may call the service.
-func (s *State) withCurrentProject(current, target Spec) Spec {
+func (s *State) withCurrentProject(current, target appspec.Spec) appspec.Spec {
 	if s.AtLevel() >= ProjectLevel {
 		target.Project, target.SharedWith = current.Project, current.SharedWith
 	}
@@ -335,7 +337,7 @@ func (s *State) withCurrentProject(current, target Spec) Spec {
 }
 
 // checkRollbackShares refuses a rollback that would use what another project has taken since.
-func (s *State) checkRollbackShares(target Spec, to uint64) error {
+func (s *State) checkRollbackShares(target appspec.Spec, to uint64) error {
 	for _, use := range s.SharedUses(target) {
 		if use.NeedsShare {
 			return fmt.Errorf("%w: cannot roll back to revision %d, because its %s: 'orchctl get %s --revision %[2]d' prints the file to apply",

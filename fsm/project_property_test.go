@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"orch/fsm/appspec"
 )
 
 // drawProjectCommand draws from names that collide: a-b is the b of project a, and a project too.
@@ -31,7 +33,8 @@ func drawProjectCommand(t *rapid.T, s *State) Command {
 		spec = mounting(isolatedSpec(project, name), SeparatedName(project, volume, 0))
 		spec.Separated.Volumes = map[string]string{volume: spec.Volumes[0].Name}
 	}
-	spec.Volumes[0].Scope, spec.SharedWith = oneOf(t, ScopeCluster, ScopeNode), oneOf(t, nil, []string{"a", "c"})
+	spec.Volumes[0].Scope, spec.SharedWith = oneOf(t, appspec.ScopeCluster, appspec.ScopeNode),
+		oneOf(t, nil, []string{"a", "c"})
 	return PutService{Spec: spec, KeepProject: oneOf(t, true, false)}
 }
 

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"orch/fsm/appspec"
 )
 
 // RollbackSteps are what it takes to return the services of a project to a deployment.
@@ -107,14 +109,15 @@ func (s *State) runsRevision(sv Service, target Revision) bool {
 		return false
 	}
 	newest := sv.Newest()
-	unprovenRestart := newest.Build != target.Build && newest.Outcome != Good && SameEnvSet(sv.Spec, target.Spec)
+	unprovenRestart := newest.Build != target.Build && newest.Outcome != Good &&
+		appspec.SameEnvSet(sv.Spec, target.Spec)
 	awaitsRun := sv.Spec.RunOnce && !sv.Completed()
 	return !unprovenRestart && !awaitsRun && !sv.NeedsBeforeTask()
 }
 
 // hasCodeOf reports whether a service has the image and the spec that a rollback to a revision would give it.
 func (s *State) hasCodeOf(sv Service, target Revision) bool {
-	return sameImage(sv.Newest(), target) && SameSpec(s.rollbackSpec(sv, target), sv.Spec)
+	return sameImage(sv.Newest(), target) && appspec.SameSpec(s.rollbackSpec(sv, target), sv.Spec)
 }
 
 func (s *State) mayHaveUpgradedFiles(sv Service, target Revision) bool {

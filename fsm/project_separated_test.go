@@ -3,11 +3,13 @@ package fsm
 import (
 	"fmt"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
-func separatedSpec(project string) Spec {
-	return Spec{Name: project + "-db", Image: "x", Project: project, Private: true,
-		Separated: Separated{Services: map[string]string{"db": project + "-db"}}}.WithDefaults()
+func separatedSpec(project string) appspec.Spec {
+	return appspec.Spec{Name: project + "-db", Image: "x", Project: project, Private: true,
+		Separated: appspec.Separated{Services: map[string]string{"db": project + "-db"}}}.WithDefaults()
 }
 
 func TestOnlyUnusedSeparatedNamesAreDropped(t *testing.T) {

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 // projectCluster has the open project shop, with db and web, and the empty isolated project staging.
@@ -12,26 +14,26 @@ func projectCluster(t *testing.T) *State {
 	s := mustApply(t, &State{}, InitCluster{ClusterID: "c1", Level: ProjectLevel})
 	s = mustApply(t, s, PutNode{Node: Node{ID: "n1", RaftAddr: "r", APIAddr: "a"}})
 	s = mustApply(t, s, PutService{Spec: mounting(privateSpec("shop", "db"), "data")})
-	s = mustApply(t, s, PutService{Spec: Spec{Name: "web", Project: "shop", Hosts: []string{"shop.example", "*.cdn.example"}}.WithDefaults()})
+	s = mustApply(t, s, PutService{Spec: appspec.Spec{Name: "web", Project: "shop", Hosts: []string{"shop.example", "*.cdn.example"}}.WithDefaults()})
 	return mustApply(t, s, PutProject{Name: "staging", Isolated: true})
 }
 
-func privateSpec(project, name string) Spec {
-	return Spec{Name: name, Project: project, Private: true, Scale: Scale{Max: 1}}.WithDefaults()
+func privateSpec(project, name string) appspec.Spec {
+	return appspec.Spec{Name: name, Project: project, Private: true, Scale: appspec.Scale{Max: 1}}.WithDefaults()
 }
 
-func isolatedSpec(project, name string) Spec {
+func isolatedSpec(project, name string) appspec.Spec {
 	spec := privateSpec(project, SeparatedName(project, name, 0))
 	spec.Separated.Services = map[string]string{name: spec.Name}
 	return spec
 }
 
-func mounting(spec Spec, name string) Spec {
-	spec.Volumes = []Volume{{Name: name, Target: "/data", Scope: ScopeCluster}}
+func mounting(spec appspec.Spec, name string) appspec.Spec {
+	spec.Volumes = []appspec.Volume{{Name: name, Target: "/data", Scope: appspec.ScopeCluster}}
 	return spec
 }
 
-func withRoute(spec Spec, host, path string) Spec {
+func withRoute(spec appspec.Spec, host, path string) appspec.Spec {
 	spec.Private, spec.Hosts, spec.Routes = false, []string{host}, []string{path}
 	return spec
 }
@@ -104,7 +106,7 @@ func TestWhoMayCallWhom(t *testing.T) {
 		{"staging", "shop", "", false}, {"staging", "", "", false}, {"shop", "staging", "", false}, {"shop", "monitor", "", false},
 		{"staging", "shop", "staging-2", false},
 	} {
-		if got := s.MayCall(c.caller, &Spec{Project: c.callee, SharedWith: strings.Fields(c.sharedWith)}); got != c.want {
+		if got := s.MayCall(c.caller, &appspec.Spec{Project: c.callee, SharedWith: strings.Fields(c.sharedWith)}); got != c.want {
 			t.Errorf("MayCall(%+v) = %t", c, got)
 		}
 	}
@@ -154,7 +156,7 @@ func TestRemovedProjectDoesNotReturnInARollback(t *testing.T) {
 
 func TestNamesOfAFileStayInsideUnlessTheyLedOutsideAtTheUpgrade(t *testing.T) {
 	s := mustApply(t, &State{}, InitCluster{ClusterID: "c1", Level: ProjectLevel - 1})
-	for _, spec := range []Spec{privateSpec("shop", "cache"), privateSpec("staging", "web"), privateSpec("staging", "queue")} {
+	for _, spec := range []appspec.Spec{privateSpec("shop", "cache"), privateSpec("staging", "web"), privateSpec("staging", "queue")} {
 		s = mustApply(t, s, PutService{Spec: spec})
 	}
 	if len(s.Projects) > 0 {

@@ -3,10 +3,13 @@ package fsm
 import (
 	"errors"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 func TestSharedVolumeNeverBecomesAnIsolatedProjects(t *testing.T) {
-	for _, scopes := range [][2]string{{ScopeCluster, ScopeCluster}, {ScopeNode, ScopeNode}, {ScopeNode, ""}} {
+	for _, scopes := range [][2]string{{appspec.ScopeCluster, appspec.ScopeCluster},
+		{appspec.ScopeNode, appspec.ScopeNode}, {appspec.ScopeNode, ""}} {
 		for _, project := range []string{"", "shop"} {
 			owner, user := mounting(privateSpec(project, "app"), "files"), mounting(isolatedSpec("staging", "app"), "files")
 			owner.Volumes[0].Scope, user.Volumes[0].Scope = scopes[0], scopes[1]
@@ -26,7 +29,7 @@ func TestSharedVolumeNeverBecomesAnIsolatedProjects(t *testing.T) {
 }
 
 func TestIsolatedProjectOwnsAVolumeThatItCreates(t *testing.T) {
-	for _, scope := range []string{ScopeCluster, ScopeNode} {
+	for _, scope := range []string{appspec.ScopeCluster, appspec.ScopeNode} {
 		first, second := mounting(isolatedSpec("staging", "app"), "files"), mounting(privateSpec("shop", "app"), "files")
 		first.Volumes[0].Scope, second.Volumes[0].Scope = scope, scope
 		s := projectCluster(t)

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"orch/fsm/appspec"
 )
 
 func snapshotBytes(t interface{ Fatal(...any) }, s *State) []byte {
@@ -266,7 +268,7 @@ func checkStrictly(s *State) error {
 		}
 	}
 	for _, c := range s.Containers {
-		if c.Port < 1 || c.Port > MaxPort || c.Since > s.Stamp || len(c.Reason) > s.reasonLimit() {
+		if c.Port < 1 || c.Port > appspec.MaxPort || c.Since > s.Stamp || len(c.Reason) > s.reasonLimit() {
 			return fmt.Errorf("row %+v", c)
 		}
 	}

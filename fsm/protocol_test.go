@@ -4,47 +4,9 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"time"
-)
 
-func TestProtocolIsValidated(t *testing.T) {
-	for _, good := range []func(*Spec){
-		func(s *Spec) { s.Private = true },
-		func(s *Spec) { s.Protocol, s.PublicPort = TCP, 1883 },
-		func(s *Spec) { s.Protocol, s.Private = TCP, true },
-		func(s *Spec) { s.Health.Command = []string{"pg_isready"} },
-	} {
-		s := Spec{Name: "db", Image: "db:1"}
-		good(&s)
-		if err := s.WithDefaults().Validate(); err != nil {
-			t.Error(err)
-		}
-	}
-	for key, edit := range map[string]func(*Spec){
-		"protocol":          func(s *Spec) { s.Protocol = "udp" },
-		"hosts":             func(s *Spec) { s.Private, s.Hosts = true, []string{"a.example"} },
-		"routes":            func(s *Spec) { s.Protocol, s.Routes = TCP, []string{"/"} },
-		"public_port":       func(s *Spec) { s.Protocol, s.PublicPort = TCP, 65536 },
-		"health.type":       func(s *Spec) { s.Health.Type = "ping" },
-		"health.command":    func(s *Spec) { s.Health.Type = HealthCommand },
-		"health.command[0]": func(s *Spec) { s.Health.Command = []string{""} },
-		"health.interval":   func(s *Spec) { s.Health.Interval = 1 },
-	} {
-		s := Spec{Name: "db", Image: "db:1"}
-		edit(&s)
-		var faults SpecError
-		if !errors.As(s.WithDefaults().Validate(), &faults) || len(faults) != 1 || faults[0].Key != key {
-			t.Errorf("%s: %v", key, faults)
-		}
-	}
-	for want, s := range map[string]Spec{
-		HealthHTTP: {}, HealthTCP: {Protocol: TCP}, HealthGRPC: {Protocol: HTTP2}, HealthCommand: {Protocol: TCP, Health: Health{Command: []string{"x"}}}, HealthNone: {Health: Health{Type: HealthNone}},
-	} {
-		if got := s.HealthType(); got != want {
-			t.Errorf("%+v has health check type %s, want %s", s, got, want)
-		}
-	}
-}
+	"orch/fsm/appspec"
+)
 
 // A private service claims no route, and a rollback restores one only if it is free.
 func TestPrivateHasNoRoute(t *testing.T) {
@@ -60,7 +22,7 @@ func TestPrivateHasNoRoute(t *testing.T) {
 		t.Errorf("shadowed routes = %v, want none", s.Shadowed())
 	}
 	s = mustApply(t, s, RollBack{Service: "shop", Left: 2, To: 1})
-	if sv, _ := s.Service("shop"); sv.Spec.Public() || s.RouteOwners()[Route{Path: "/shop"}] != "other" || s.RouteOwners()[Route{Path: "/"}] != "acts" {
+	if sv, _ := s.Service("shop"); sv.Spec.Public() || s.RouteOwners()[appspec.Route{Path: "/shop"}] != "other" || s.RouteOwners()[appspec.Route{Path: "/"}] != "acts" {
 		t.Errorf("back at its first revision it is %+v; the routes are %v", sv.Spec, s.RouteOwners())
 	}
 }
@@ -69,7 +31,8 @@ func TestPrivateHasNoRoute(t *testing.T) {
 func TestPublicPortBelongsToOneService(t *testing.T) {
 	s := mustApply(t, twoNodeCluster(t), SetLevel{Level: NewestLevel, Seen: 1 << 20})
 	broker := func(name string) PutService {
-		return PutService{Spec: Spec{Name: name, Image: "x", Protocol: TCP, PublicPort: 1883}.WithDefaults()}
+		return PutService{Spec: appspec.Spec{Name: name, Image: "x", Protocol: appspec.TCP,
+			PublicPort: 1883}.WithDefaults()}
 	}
 	s = mustApply(t, s, broker("one"))
 	s = mustApply(t, s, broker("one"))
@@ -97,20 +60,5 @@ func TestServicesGetUniqueAddresses(t *testing.T) {
 	}
 	if got["acts"] != 1 || got["bbb"] != 2 || got["ddd"] != 4 {
 		t.Errorf("the numbers are %v", got)
-	}
-}
-
-// Starting a command takes longer than a request.
-func TestCommandHealthCheckHasLongerTimeout(t *testing.T) {
-	command := []string{"pg_isready"}
-	for want, s := range map[time.Duration]Spec{
-		750 * time.Millisecond: {}, 5 * time.Second: {Health: Health{Command: command}}, 2 * time.Second: {Health: Health{Command: command}, Timeout: Duration(2 * time.Second)},
-		time.Second: {Health: Health{Command: command, Timeout: Duration(time.Second)}},
-	} {
-		s.Name, s.Image = "a", "b"
-		s = s.WithDefaults()
-		if got := time.Duration(s.Health.Timeout); got != want || s.Validate() != nil {
-			t.Errorf("%s, want %s: %v", got, want, s.Validate())
-		}
 	}
 }

@@ -5,49 +5,20 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"orch/fsm/appspec"
 )
 
-// LoopbackAddress in PublishedPort.Address accepts connections only from the node itself.
-const LoopbackAddress = "127.0.0.1"
-
-// maxPublishedPorts limits the listeners that one service needs on every node.
-const maxPublishedPorts = 128
-
 const (
-	minPort   = 8000 // the lowest port that a container gets; see MaxPort
 	httpsPort = 443
 )
 
-// PublishedPort is a TCP port on which every node accepts connections for a service.
-type PublishedPort struct {
-	Public    int `json:"public" yaml:"public"`
-	Container int `json:"container" yaml:"container"`
-	// Address is LoopbackAddress, or empty for the addresses on which the node's proxy listens.
-	Address string `json:"address,omitempty" yaml:"address,omitempty"`
-}
-
 // PublishedPorts returns the ports on which the nodes listen for the service: its public_port and
 // its ports, except those that an older service has.
-func (s *State) PublishedPorts(sv Service) []PublishedPort {
-	return slices.DeleteFunc(sv.Spec.AllPorts(), func(p PublishedPort) bool { return s.PortOwner(p.Public) != sv.Name })
-}
-
-// AllPorts returns the ports that the spec asks for, whether or not another service has them.
-func (s Spec) AllPorts() (ports []PublishedPort) {
-	if s.PublicPort != 0 {
-		ports = append(ports, PublishedPort{Public: s.PublicPort, Container: s.ContainerPort})
-	}
-	return append(ports, s.Ports...)
-}
-
-func (s *Spec) publishes(port int) bool {
-	return s.PublicPort == port || slices.ContainsFunc(s.Ports, func(p PublishedPort) bool { return p.Public == port })
-}
-
-// PublishesContainerPort reports whether the service publishes a port of the range that containers
-// get theirs from.
-func (s Spec) PublishesContainerPort() bool {
-	return slices.ContainsFunc(s.AllPorts(), func(p PublishedPort) bool { return p.Public >= minPort && p.Public <= MaxPort })
+func (s *State) PublishedPorts(sv Service) []appspec.PublishedPort {
+	return slices.DeleteFunc(sv.Spec.AllPorts(), func(p appspec.PublishedPort) bool {
+		return s.PortOwner(p.Public) != sv.Name
+	})
 }
 
 // PortOwner returns the service that has a public port, or "". If a restore has left several that
@@ -59,7 +30,7 @@ func (s *State) PortOwner(port int) string {
 	var owner *Service
 	for i := range s.Services {
 		sv := &s.Services[i]
-		if sv.Removing || !sv.Spec.publishes(port) {
+		if sv.Removing || !sv.Spec.Publishes(port) {
 			continue
 		}
 		if owner == nil || sv.createdAt() < owner.createdAt() {
@@ -122,7 +93,7 @@ func (s *State) ShadowedPorts() (out []ShadowedPort) {
 }
 
 // checkPublishedPorts returns an error if spec publishes a port that it cannot have.
-func (s *State) checkPublishedPorts(spec Spec) error {
+func (s *State) checkPublishedPorts(spec appspec.Spec) error {
 	for _, p := range spec.AllPorts() {
 		if err := s.checkPortClaim(spec, p.Public); err != nil {
 			return err
@@ -133,11 +104,11 @@ func (s *State) checkPublishedPorts(spec Spec) error {
 
 // checkPortClaim returns an error if a port belongs to another service or to the nodes. A service
 // keeps a port that it has, whatever has been configured since.
-func (s *State) checkPortClaim(spec Spec, port int) error {
+func (s *State) checkPortClaim(spec appspec.Spec, port int) error {
 	switch owner := s.PortOwner(port); {
 	case owner != "" && owner != spec.Name:
 		return fmt.Errorf("%w%s", s.portTakenError(port, owner), s.copyHint(spec, owner, "${PORT} in place of the published port", "PORT"))
-	case owner == spec.Name || s.AtLevel() < ComposeLevel:
+	case owner == spec.Name || s.AtLevel() < appspec.ComposeLevel:
 		return nil
 	case port == httpsPort && s.PublicAPI.Enabled && !s.ServesHTTPS():
 		return errPublicAPIPort
@@ -184,7 +155,7 @@ func (s *State) ServesHTTPS() bool { return len(s.Certificates) > 0 || s.ACME.Di
 // publishes its port. A cluster that already has both serves HTTPS on another port (--tls-addr).
 func (s *State) CheckHTTPSPort() error {
 	owner := s.PortOwner(httpsPort)
-	if owner == "" || s.AtLevel() < ComposeLevel || s.ServesHTTPS() {
+	if owner == "" || s.AtLevel() < appspec.ComposeLevel || s.ServesHTTPS() {
 		return nil
 	}
 	return fmt.Errorf("%w: the nodes cannot serve HTTPS, because %s publishes port %d: "+
@@ -194,10 +165,11 @@ func (s *State) CheckHTTPSPort() error {
 
 // checkRestoredPorts returns an error if restoring spec over old would take a port from its owner.
 // A younger service may declare the port, because the older one keeps it.
-func (s *State) checkRestoredPorts(old Service, spec Spec) error {
+func (s *State) checkRestoredPorts(old Service, spec appspec.Spec) error {
 	for _, p := range spec.AllPorts() {
 		owner, taken := s.Service(s.PortOwner(p.Public))
-		if taken && owner.Name != old.Name && old.createdAt() <= owner.createdAt() && s.AtLevel() >= ComposeLevel {
+		if taken && owner.Name != old.Name && old.createdAt() <= owner.createdAt() &&
+			s.AtLevel() >= appspec.ComposeLevel {
 			return s.portTakenError(p.Public, owner.Name)
 		}
 	}
@@ -206,7 +178,7 @@ func (s *State) checkRestoredPorts(old Service, spec Spec) error {
 
 // withoutTakenPorts returns the spec of a rollback without the ports that have been taken since. The
 // container port behind such a port stays published where it is now.
-func (s *State) withoutTakenPorts(current, target Spec) Spec {
+func (s *State) withoutTakenPorts(current, target appspec.Spec) appspec.Spec {
 	taken := func(port int) bool { return port != 0 && s.checkPortClaim(target, port) != nil }
 	if taken(target.PublicPort) {
 		target.PublicPort = current.PublicPort
@@ -216,8 +188,8 @@ func (s *State) withoutTakenPorts(current, target Spec) Spec {
 	target.Ports = nil
 	for _, p := range declared.Ports {
 		if taken(p.Public) {
-			i := slices.IndexFunc(current.Ports, func(now PublishedPort) bool {
-				return now.Container == p.Container && !taken(now.Public) && !declared.publishes(now.Public) && !target.publishes(now.Public)
+			i := slices.IndexFunc(current.Ports, func(now appspec.PublishedPort) bool {
+				return now.Container == p.Container && !taken(now.Public) && !declared.Publishes(now.Public) && !target.Publishes(now.Public)
 			})
 			if i < 0 {
 				continue
@@ -225,7 +197,7 @@ func (s *State) withoutTakenPorts(current, target Spec) Spec {
 			p = current.Ports[i]
 		}
 
-		if !target.publishes(p.Public) {
+		if !target.Publishes(p.Public) {
 			target.Ports = append(target.Ports, p)
 		}
 	}
@@ -237,7 +209,7 @@ func (s *State) withoutTakenPorts(current, target Spec) Spec {
 // to it, or a service publishes it. A row may restart on the port that it has.
 func (d *draft) checkUnreserved(port int, row *Container) error {
 	keepsPort := row != nil && row.Port == port
-	if d.AtLevel() < ComposeLevel || keepsPort {
+	if d.AtLevel() < appspec.ComposeLevel || keepsPort {
 		return nil
 	}
 	if owner := d.PortOwner(port); owner != "" {
@@ -282,18 +254,4 @@ func checkNextPorts(s *State) error {
 		used[c.NextPort] = true
 	}
 	return nil
-}
-
-func (s Spec) checkPorts(check func(ok bool, key string, value any, want string)) {
-	check(len(s.Ports) <= maxPublishedPorts, "ports", len(s.Ports), fmt.Sprintf("at most %d entries", maxPublishedPorts))
-	seen := map[int]bool{s.PublicPort: s.PublicPort != 0}
-	for i, p := range s.Ports {
-		key := fmt.Sprintf("ports[%d]", i)
-		check(p.Public >= 1 && p.Public <= 65535, key+".public", p.Public, "1 to 65535")
-		check(!seen[p.Public], key+".public", p.Public, "a port that the service does not already publish")
-		check(p.Container >= 1 && p.Container <= 65535, key+".container", p.Container, "1 to 65535")
-		check(p.Address == "" || p.Address == LoopbackAddress, key+".address", strconv.Quote(p.Address),
-			`"127.0.0.1"; omit it to listen on the addresses of every node`)
-		seen[p.Public] = true
-	}
 }

@@ -7,19 +7,21 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"orch/fsm/appspec"
 )
 
 func composeCluster(t *testing.T) *State {
-	s := mustApply(t, twoNodeCluster(t), SetLevel{Level: ComposeLevel, Seen: 1 << 20})
+	s := mustApply(t, twoNodeCluster(t), SetLevel{Level: appspec.ComposeLevel, Seen: 1 << 20})
 	return mustApply(t, s, PutNode{Node: Node{ID: "n3", Addr: "10.0.0.3", APIAddr: "10.0.0.3:9480", RaftAddr: "10.0.0.3:7481",
 		GossipAddr: "10.0.0.3:7482", ProxyAddr: ":80"}})
 }
 
 // putWithPorts publishes each port as the container's port 80.
 func putWithPorts(name string, ports ...int) PutService {
-	spec := Spec{Name: name, Image: "x", Project: name + "-project", Private: true}
+	spec := appspec.Spec{Name: name, Image: "x", Project: name + "-project", Private: true}
 	for _, p := range ports {
-		spec.Ports = append(spec.Ports, PublishedPort{Public: p, Container: 80})
+		spec.Ports = append(spec.Ports, appspec.PublishedPort{Public: p, Container: 80})
 	}
 	return PutService{Spec: spec.WithDefaults()}
 }
@@ -35,7 +37,7 @@ func TestPublishedPortHasOneOwner(t *testing.T) {
 	s := mustApply(t, composeCluster(t), putWithPorts("blog", 3000, 8080))
 	const taken = "port 8080 belongs to service blog of project blog-project"
 	wantRefusalText(t, s, putWithPorts("shop", 8080), ErrRouteTaken, taken)
-	wantRefusalText(t, s, PutService{Spec: Spec{Name: "mq", Image: "x", Protocol: TCP, PublicPort: 8080}.WithDefaults()}, ErrRouteTaken, taken)
+	wantRefusalText(t, s, PutService{Spec: appspec.Spec{Name: "mq", Image: "x", Protocol: appspec.TCP, PublicPort: 8080}.WithDefaults()}, ErrRouteTaken, taken)
 	s = mustApply(t, s, putWithPorts("blog", 3000))
 	if s = mustApply(t, s, putWithPorts("shop", 8080)); s.PortOwner(8080) != "shop" {
 		t.Errorf("owner of the released port = %q, want shop", s.PortOwner(8080))
@@ -53,15 +55,16 @@ func TestPortsOfTheNodesAreRefused(t *testing.T) {
 func TestPort443IsPublishedOrServesHTTPS(t *testing.T) {
 	acme := SetACME{ACME: ACME{Directory: "https://acme.example", Key: "key"}}
 	upload := PutCertificate{Names: []string{"a.example"}, Pair: KeyPair{Chain: []byte("chain"), Key: "key", Until: 1 << 50}}
-	caddy := PutService{Spec: Spec{Name: "caddy", Image: "x", Protocol: TCP, PublicPort: 443}.WithDefaults()}
+	caddy := PutService{Spec: appspec.Spec{Name: "caddy", Image: "x", Protocol: appspec.TCP,
+		PublicPort: 443}.WithDefaults()}
 	for _, enableHTTPS := range []Command{acme, upload} {
 		wantRefusalText(t, mustApply(t, composeCluster(t), enableHTTPS), putWithPorts("caddy", 443), ErrOutOfRange, "hosts")
 		wantRefusalText(t, mustApply(t, composeCluster(t), caddy), enableHTTPS, ErrRouteTaken, "service caddy publishes port 443")
 
 		// Earlier levels allowed both, and such a cluster keeps working.
-		s := mustApply(t, twoNodeCluster(t), SetLevel{Level: ComposeLevel - 1, Seen: 1 << 20})
+		s := mustApply(t, twoNodeCluster(t), SetLevel{Level: appspec.ComposeLevel - 1, Seen: 1 << 20})
 		s = mustApply(t, mustApply(t, s, enableHTTPS), caddy)
-		s = mustApply(t, s, SetLevel{Level: ComposeLevel, Seen: 1 << 20})
+		s = mustApply(t, s, SetLevel{Level: appspec.ComposeLevel, Seen: 1 << 20})
 		update := caddy
 		update.Spec.Image = "y"
 		mustApply(t, mustApply(t, mustApply(t, s, update), acme), upload)
@@ -69,8 +72,8 @@ func TestPort443IsPublishedOrServesHTTPS(t *testing.T) {
 }
 
 func TestPublicPortInContainerRangeNeedsComposeLevel(t *testing.T) {
-	for port, want := range map[int]int{7999: 8, 8000: ComposeLevel, 8999: ComposeLevel, 9000: 8} {
-		spec := Spec{Name: "mq", Image: "x", Protocol: TCP, PublicPort: port}.WithDefaults()
+	for port, want := range map[int]int{7999: 8, 8000: appspec.ComposeLevel, 8999: appspec.ComposeLevel, 9000: 8} {
+		spec := appspec.Spec{Name: "mq", Image: "x", Protocol: appspec.TCP, PublicPort: port}.WithDefaults()
 		if level, _ := RequiredLevel(PutService{Spec: spec}); level != want || spec.Validate() != nil {
 			t.Errorf("public_port %d: level %d and error %v, want level %d", port, level, spec.Validate(), want)
 		}
@@ -120,9 +123,9 @@ func TestRenewChangesThePort(t *testing.T) {
 }
 
 // drawPortsAndAliases makes services compete for ports, with each other and with rows, and for names.
-func drawPortsAndAliases(t *rapid.T, s *State, spec Spec) Spec {
-	if s.AtLevel() >= ComposeLevel && drawUniform(t, 2) == 0 {
-		spec.Ports = []PublishedPort{{Public: oneOf(t, 443, 5432, 8000, 8001), Container: 80}}
+func drawPortsAndAliases(t *rapid.T, s *State, spec appspec.Spec) appspec.Spec {
+	if s.AtLevel() >= appspec.ComposeLevel && drawUniform(t, 2) == 0 {
+		spec.Ports = []appspec.PublishedPort{{Public: oneOf(t, 443, 5432, 8000, 8001), Container: 80}}
 		spec.Aliases = oneOf(t, nil, []string{"db"}, []string{"db", "acts"})
 	}
 	return spec
@@ -134,13 +137,13 @@ func TestPublishedPortsAreNeverTaken(t *testing.T) {
 		log, states := drawLog(t)
 		for i, after := range states[1:] {
 			before := states[i]
-			if before.AtLevel() < ComposeLevel {
+			if before.AtLevel() < appspec.ComposeLevel {
 				continue
 			}
 			for _, sv := range before.Services {
 				now, exists := after.Service(sv.Name)
 				for _, p := range before.PublishedPorts(sv) {
-					if exists && !now.Removing && now.Spec.publishes(p.Public) && after.PortOwner(p.Public) != sv.Name {
+					if exists && !now.Removing && now.Spec.Publishes(p.Public) && after.PortOwner(p.Public) != sv.Name {
 						t.Fatalf("%#v took port %d from %s", log[i].cmd, p.Public, sv.Name)
 					}
 				}

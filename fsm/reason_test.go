@@ -3,7 +3,6 @@ package fsm
 import (
 	"strings"
 	"testing"
-	"time"
 )
 
 func TestShortenedReasonHasOnlyWholeWords(t *testing.T) {
@@ -27,15 +26,6 @@ func TestQuotedReasonStaysWholeFromLevel18(t *testing.T) {
 		s = mustApply(t, s, BackOff{Row: actsRow(t, s, 1).Row(), Reason: reason})
 		if row, event := actsRow(t, s, 1).Reason, s.Events[len(s.Events)-1].Reason; row != want || event != want {
 			t.Errorf("level %d: reasons = %q and %q, want %q", level, row, event, want)
-		}
-	}
-}
-
-func TestFormatDurationCanBeReadAgain(t *testing.T) {
-	for _, text := range []string{"31d", "24h", "36h", "1h30m", "10m", "1m30s", "1h0m10s", "750ms", "0s"} {
-		var d Duration
-		if err := d.UnmarshalText([]byte(text)); err != nil || FormatDuration(time.Duration(d)) != text {
-			t.Errorf("%s is written as %s (%v)", text, FormatDuration(time.Duration(d)), err)
 		}
 	}
 }

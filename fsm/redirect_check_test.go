@@ -3,6 +3,8 @@ package fsm
 import (
 	"strings"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 func TestUnreachableRedirectIsRefusedUnlessStored(t *testing.T) {
@@ -21,7 +23,7 @@ func TestUnreachableRedirectIsRefusedUnlessStored(t *testing.T) {
 		{"/ shop.example", false, "redirect./ takes the same requests"},
 		{"/cart/old", true, "only a public HTTP service"},
 	} {
-		spec := Spec{Name: "cart", Hosts: []string{"shop.example", "*.shop.example"}, Routes: []string{"/cart"}, Private: c.private, Redirect: map[string]string{}}
+		spec := appspec.Spec{Name: "cart", Hosts: []string{"shop.example", "*.shop.example"}, Routes: []string{"/cart"}, Private: c.private, Redirect: map[string]string{}}
 		for from := range strings.FieldsSeq(c.sources) {
 			spec.Redirect[from] = "https://other.example"
 		}

@@ -3,6 +3,8 @@ package fsm
 import (
 	"fmt"
 	"time"
+
+	"orch/fsm/appspec"
 )
 
 // A rehearsal is a preview that runs a deployment on a copy of its parent's data, and has no connection to
@@ -12,7 +14,7 @@ import (
 const maxRehearsals = 3
 
 // rehearsalSettings take the place of the parent's. A rehearsal expires before it would fall asleep.
-var rehearsalSettings = PreviewSettings{Data: true, SharedDatabase: true, SleepAfter: Duration(24 * time.Hour)}
+var rehearsalSettings = PreviewSettings{Data: true, SharedDatabase: true, SleepAfter: appspec.Duration(24 * time.Hour)}
 
 // IsRehearsal reports whether a project exists and is a rehearsal.
 func (s *State) IsRehearsal(project string) bool {
@@ -41,7 +43,7 @@ func (s *State) checkRehearsalLimit(c PutPreview) error {
 
 // CheckRehearsalCopy returns why a rehearsal may not copy a volume, or nil.
 func (s *State) CheckRehearsalCopy(source VolumeRecord) error {
-	if s.previewCopyMethod(source) == QuiesceStop {
+	if s.previewCopyMethod(source) == appspec.QuiesceStop {
 		return fmt.Errorf("%w: a copy of volume %s would stop its containers, because of backup.quiesce: "+
 			"a rehearsal needs 'pause'", ErrVolumeConflict, source.Key)
 	}

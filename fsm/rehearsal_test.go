@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 var rehearsalSample = PutPreview{Parent: "shop", Name: "rehearsal-a2b3", Expires: 1_700_000_120_000, Rehearsal: true}
@@ -60,9 +62,9 @@ func TestNoCallEntersOrLeavesARehearsal(t *testing.T) {
 	s := applyAll(t, withRehearsal(t, clusterWithPreview(t)), putRehearsal("s"),
 		PutProject{Name: "monitor", Isolated: true, Settings: ProjectSettings{CallAll: true}})
 	everyone := []string{"previews:shop", "shop", "shop-r", "shop-s", "shop-pr", "staging", "monitor"}
-	inside := Spec{Project: "shop-r", SharedWith: everyone}
+	inside := appspec.Spec{Project: "shop-r", SharedWith: everyone}
 	for _, other := range []string{"", "shop", "shop-pr", "shop-s", "staging", "monitor"} {
-		in, out := s.MayCall(other, &inside), s.MayCall("shop-r", &Spec{Project: other, SharedWith: everyone})
+		in, out := s.MayCall(other, &inside), s.MayCall("shop-r", &appspec.Spec{Project: other, SharedWith: everyone})
 		if in || out {
 			t.Errorf("project %q may call it: %t, and be called: %t; want neither", other, in, out)
 		}
@@ -74,15 +76,17 @@ func TestNoCallEntersOrLeavesARehearsal(t *testing.T) {
 
 func TestRehearsalSpecsStayWithinTheirLimits(t *testing.T) {
 	s := withRehearsal(t, clusterWithPreview(t))
-	for want, edit := range map[string]func(*Spec){
-		"":                      func(s *Spec) { s.Resources.MemoryMiB = 8 * MaxPreviewMemoryMiB },
-		"has the host r-shop.c": func(s *Spec) { *s = withRoute(*s, "r-shop.cdn.example", "/") },
-		"has the host r-shop.:": func(s *Spec) { *s = withRoute(*s, "r-shop.", "/") },
-		"every host":            func(s *Spec) { s.Private, s.Routes = false, []string{"/api"} },
-		"publishes a port":      func(s *Spec) { s.Ports = []PublishedPort{{Public: 5432, Container: 5432}} },
-		"has the job":           func(s *Spec) { s.Jobs = map[string]Job{"mail": {}} },
-		"host path":             func(s *Spec) { s.Mounts = []Mount{{Source: "/srv"}} },
-		"not the preview's own": func(s *Spec) { s.Volumes[0].Name = "data" },
+	for want, edit := range map[string]func(*appspec.Spec){
+		"":                      func(s *appspec.Spec) { s.Resources.MemoryMiB = 8 * MaxPreviewMemoryMiB },
+		"has the host r-shop.c": func(s *appspec.Spec) { *s = withRoute(*s, "r-shop.cdn.example", "/") },
+		"has the host r-shop.:": func(s *appspec.Spec) { *s = withRoute(*s, "r-shop.", "/") },
+		"every host":            func(s *appspec.Spec) { s.Private, s.Routes = false, []string{"/api"} },
+		"publishes a port": func(s *appspec.Spec) {
+			s.Ports = []appspec.PublishedPort{{Public: 5432, Container: 5432}}
+		},
+		"has the job":           func(s *appspec.Spec) { s.Jobs = map[string]appspec.Job{"mail": {}} },
+		"host path":             func(s *appspec.Spec) { s.Mounts = []appspec.Mount{{Source: "/srv"}} },
+		"not the preview's own": func(s *appspec.Spec) { s.Volumes[0].Name = "data" },
 	} {
 		spec := specInPreview("shop-r", "api", "files")
 		edit(&spec)
@@ -149,8 +153,8 @@ func TestRehearsalNeverLosesItsParent(t *testing.T) {
 }
 
 func TestCopyForARehearsalNeverStopsTheParent(t *testing.T) {
-	for quiesce, wantCopy := range map[string]bool{QuiescePause: true, QuiesceStop: false} {
-		s := applyAll(t, withRehearsal(t, parentWithData(t, &Backup{Quiesce: quiesce})),
+	for quiesce, wantCopy := range map[string]bool{appspec.QuiescePause: true, appspec.QuiesceStop: false} {
+		s := applyAll(t, withRehearsal(t, parentWithData(t, &appspec.Backup{Quiesce: quiesce})),
 			DefineNames{Project: "shop-r", Volumes: []string{"data"}}, copyDataTo("r"),
 			BeginPreviewCopy{Key: "shop-r-data"})
 		p, _ := s.Project("shop-r")

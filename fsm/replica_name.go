@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"orch/fsm/appspec"
 )
 
 // Each replica of a service with a replica volume has an address of its own, and two names for it:
@@ -28,7 +30,7 @@ func parseReplicaName(name string) (service string, number int, ok bool) {
 //
 // A service or an alias with a replica's short name keeps it, unless it belongs to another project
 // and the replica to the container's own.
-func (s *State) ReplicaAddress(from Spec, name string) int {
+func (s *State) ReplicaAddress(from appspec.Spec, name string) int {
 	short, suffix, long := strings.Cut(name, ".")
 	service, number, ok := parseReplicaName(short)
 	wrongSuffix := long && suffix != service // the long form of db-1 is db-1.db
@@ -49,7 +51,7 @@ func (s *State) ReplicaAddress(from Spec, name string) int {
 }
 
 // serviceNamed returns the service that has a name or an alias in a container of the spec from.
-func (s *State) serviceNamed(from Spec, name string) (Service, bool) {
+func (s *State) serviceNamed(from appspec.Spec, name string) (Service, bool) {
 	if owner := s.AliasOwner(from, name); owner != "" {
 		return s.Service(owner)
 	}
@@ -61,8 +63,8 @@ func (s *State) serviceNamed(from Spec, name string) (Service, bool) {
 
 // replicaNameClashes returns the names of the spec other that are also short names of replicas of
 // the spec replicated.
-func replicaNameClashes(replicated, other Spec) []string {
-	if !replicated.HasScope(ScopeReplica) {
+func replicaNameClashes(replicated, other appspec.Spec) []string {
+	if !replicated.HasScope(appspec.ScopeReplica) {
 		return nil
 	}
 	names, bases := []string{other.Name}, []string{replicated.Name}
@@ -78,7 +80,7 @@ func replicaNameClashes(replicated, other Spec) []string {
 
 // checkReplicaNames returns an error if a spec would give a replica and a service the same name. A
 // clash that exists already may stay; see HiddenReplicaNames.
-func (s *State) checkReplicaNames(spec Spec) error {
+func (s *State) checkReplicaNames(spec appspec.Spec) error {
 	if s.AtLevel() < BackupLevel {
 		return nil
 	}
@@ -139,7 +141,8 @@ func (d *draft) assignReplicaAddresses() {
 }
 
 func (sv *Service) lacksReplicaAddress() bool {
-	return sv.Spec.HasScope(ScopeReplica) && len(sv.ReplicaAddresses) < max(sv.Spec.Scale.Min, sv.Decision.Desired)
+	return sv.Spec.HasScope(appspec.ScopeReplica) &&
+		len(sv.ReplicaAddresses) < max(sv.Spec.Scale.Min, sv.Decision.Desired)
 }
 
 // replicaReservation returns the ReservedAddress.Service of a replica.

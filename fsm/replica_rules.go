@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"orch/fsm/appspec"
 )
 
 // The replicas of a service with a replica volume usually keep copies of the same data. They
@@ -11,13 +13,13 @@ import (
 
 // Replicated reports whether those rules apply to a spec. They cannot if a cluster volume keeps
 // all its containers on one node and moves them together.
-func (s *State) Replicated(spec Spec) bool {
-	return s.AtLevel() >= BackupLevel && spec.HasScope(ScopeReplica) && !spec.RunOnce &&
-		!slices.ContainsFunc(spec.Volumes, func(v Volume) bool { return s.ScopeOf(v) == ScopeCluster })
+func (s *State) Replicated(spec appspec.Spec) bool {
+	return s.AtLevel() >= BackupLevel && spec.HasScope(appspec.ScopeReplica) && !spec.RunOnce &&
+		!slices.ContainsFunc(spec.Volumes, func(v appspec.Volume) bool { return s.ScopeOf(v) == appspec.ScopeCluster })
 }
 
 // NodeLimit returns how many containers of a spec a node may get; 0 means any number.
-func (s *State) NodeLimit(spec Spec) int {
+func (s *State) NodeLimit(spec appspec.Spec) int {
 	if spec.Scale.PerNode == 0 && s.Replicated(spec) {
 		return 1
 	}
@@ -25,9 +27,9 @@ func (s *State) NodeLimit(spec Spec) int {
 }
 
 // ReplicaVolume returns the record of a replica's first volume that has one.
-func (s *State) ReplicaVolume(spec Spec, number int) (VolumeRecord, bool) {
+func (s *State) ReplicaVolume(spec appspec.Spec, number int) (VolumeRecord, bool) {
 	for _, v := range spec.Volumes {
-		if r, ok := s.Volume(v.Key(number)); ok && v.Scope == ScopeReplica {
+		if r, ok := s.Volume(v.Key(number)); ok && v.Scope == appspec.ScopeReplica {
 			return r, true
 		}
 	}
@@ -81,7 +83,7 @@ func (s *State) ReplicaNodes(sv Service) map[int]string {
 
 // CheckReplicaTarget returns an error if a node has no room for the replica whose volume has that key.
 func (s *State) CheckReplicaTarget(key, node string) error {
-	name, replica, _ := ParseVolumeKey(key)
+	name, replica, _ := appspec.ParseVolumeKey(key)
 	for _, user := range s.VolumeUsers(name) {
 		sv, _ := s.Service(user)
 		if !s.Replicated(sv.Spec) || sv.Removing {
@@ -196,6 +198,3 @@ func (s *State) checkReplicaStop(service string, number int) error {
 	}
 	return nil
 }
-
-// BeginsEmpty reports whether a replica's volume is replaced by an empty one when its data are gone.
-func (v Volume) BeginsEmpty() bool { return v.Scope == ScopeReplica && v.IfLost == IfLostBegin }

@@ -4,11 +4,14 @@ import (
 	"errors"
 	"slices"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 func putReplicated(project, name string) PutService {
-	return PutService{Spec: Spec{Name: name, Image: "x", Project: project, Private: true, Scale: Scale{Min: 2, Max: 3},
-		Volumes: []Volume{{Name: name, Target: "/data", Scope: ScopeReplica}}}.WithDefaults()}
+	return PutService{Spec: appspec.Spec{Name: name, Image: "x", Project: project, Private: true,
+		Scale:   appspec.Scale{Min: 2, Max: 3},
+		Volumes: []appspec.Volume{{Name: name, Target: "/data", Scope: appspec.ScopeReplica}}}.WithDefaults()}
 }
 
 func TestReplicaNames(t *testing.T) {
@@ -20,16 +23,16 @@ func TestReplicaNames(t *testing.T) {
 	}
 	db, _ := s.Service("db")
 	shop, _ := s.Service("shop-db")
-	blog := Spec{Project: "blog"}
+	blog := appspec.Spec{Project: "blog"}
 	for _, test := range []struct {
-		from Spec
+		from appspec.Spec
 		name string
 		want int
 	}{
-		{Spec{}, "db-1", db.ReplicaAddresses[0]}, {Spec{}, "db-2", db.ReplicaAddresses[1]}, {Spec{}, "db-2.db", db.ReplicaAddresses[1]},
-		{Spec{}, "shop-db-1", shop.ReplicaAddresses[0]}, {shop.Spec, "db-1", shop.ReplicaAddresses[0]},
+		{appspec.Spec{}, "db-1", db.ReplicaAddresses[0]}, {appspec.Spec{}, "db-2", db.ReplicaAddresses[1]}, {appspec.Spec{}, "db-2.db", db.ReplicaAddresses[1]},
+		{appspec.Spec{}, "shop-db-1", shop.ReplicaAddresses[0]}, {shop.Spec, "db-1", shop.ReplicaAddresses[0]},
 		{shop.Spec, "db-2.db", shop.ReplicaAddresses[1]}, {blog, "db-2", 0}, {blog, "db-2.db", db.ReplicaAddresses[1]},
-		{Spec{}, "db-3", 0}, {Spec{}, "db-0", 0}, {Spec{}, "db-01", 0}, {Spec{}, "db-1.cache", 0}, {Spec{}, "cache-1", 0}, {Spec{}, "-1", 0},
+		{appspec.Spec{}, "db-3", 0}, {appspec.Spec{}, "db-0", 0}, {appspec.Spec{}, "db-01", 0}, {appspec.Spec{}, "db-1.cache", 0}, {appspec.Spec{}, "cache-1", 0}, {appspec.Spec{}, "-1", 0},
 	} {
 		if got := s.ReplicaAddress(test.from, test.name); got != test.want {
 			t.Errorf("%s in project %q = address %d, want %d", test.name, test.from.Project, got, test.want)
@@ -61,12 +64,12 @@ func TestReplicaNameClashes(t *testing.T) {
 		}
 	}
 	older := putWithAliases("", "db-1")
-	s := mustApply(t, mustApply(t, threeNodes(t, ComposeLevel), db), older)
+	s := mustApply(t, mustApply(t, threeNodes(t, appspec.ComposeLevel), db), older)
 	s = mustApply(t, s, SetLevel{Level: BackupLevel, Seen: s.Applied})
 	db.Spec.Image, older.Spec.Image = "y", "y"
 	s = mustApply(t, mustApply(t, s, db), older)
 	if hidden := s.HiddenReplicaNames(s.Services[0]); !slices.Equal(hidden, []string{"db-1"}) ||
-		s.ReplicaAddress(Spec{}, "db-1") != 0 || s.ReplicaAddress(Spec{}, "db-1.db") == 0 {
+		s.ReplicaAddress(appspec.Spec{}, "db-1") != 0 || s.ReplicaAddress(appspec.Spec{}, "db-1.db") == 0 {
 		t.Errorf("hidden names = %q, want the older service to keep db-1, and the replica its long name", hidden)
 	}
 }
@@ -91,7 +94,7 @@ func TestVolumeHistory(t *testing.T) {
 		row, _ := s.Container("db", number)
 		s = mustApply(t, s, Drain{Row: row.Row()})
 		row, _ = s.Container("db", number)
-		s = mustApply(t, mustApply(t, s, Forget{Row: row.Row()}), RemoveVolume{Key: VolumeKey("db", number)})
+		s = mustApply(t, mustApply(t, s, Forget{Row: row.Row()}), RemoveVolume{Key: appspec.VolumeKey("db", number)})
 	}
 	remove(2)
 	want("removed while its peer lives on", false, "lost")

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"math"
 	"strconv"
+
+	"orch/fsm/appspec"
 )
 
 // ResponseCounts describes the responses of one version. Each attempt of a retried request counts.
@@ -67,18 +69,20 @@ func (c Comparison) addMultiple(o Comparison, n int64) Comparison {
 
 // Exceeds reports whether the new version's share of failures is more than limit above the old
 // one's, and chance does not explain the difference. It is false if limit is empty.
-func (c Comparison) Exceeds(limit Percent) bool { return c.seemsAbove(limit) && !c.TooFew(limit) }
+func (c Comparison) Exceeds(limit appspec.Percent) bool {
+	return c.seemsAbove(limit) && !c.TooFew(limit)
+}
 
 // TooFew reports whether there were too few requests for a verdict.
-func (c Comparison) TooFew(limit Percent) bool {
+func (c Comparison) TooFew(limit appspec.Percent) bool {
 	if min(c.New.Requests, c.Old.Requests) < minComparedRequests {
 		return true
 	}
 	return c.seemsAbove(limit) && !c.isSignificant()
 }
 
-func (c Comparison) seemsAbove(limit Percent) bool {
-	n, ok := limit.number()
+func (c Comparison) seemsAbove(limit appspec.Percent) bool {
+	n, ok := limit.Number()
 	return ok && 100*float64(c.Excess) > n*float64(c.Weight)
 }
 

@@ -3,6 +3,8 @@ package fsm
 import (
 	"math/rand/v2"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 func comparisonOf(failures, requests, oldFailures, oldRequests int64) Comparison {
@@ -12,7 +14,7 @@ func comparisonOf(failures, requests, oldFailures, oldRequests int64) Comparison
 func TestComparisonVerdicts(t *testing.T) {
 	for name, c := range map[string]struct {
 		responses       Comparison
-		limit           Percent
+		limit           appspec.Percent
 		exceeds, tooFew bool
 	}{
 		"above the limit":         {comparisonOf(14, 200, 0, 1800), "5%", true, false},
@@ -35,7 +37,7 @@ func TestComparisonVerdicts(t *testing.T) {
 
 // simulateRollout reports whether an update is rolled back. In 60 windows, the new version's share
 // of the traffic grows from 10% to 90%, and the verdict is evaluated after each.
-func simulateRollout(rng *rand.Rand, perWindow int, limit Percent, excess float64, errorRate func(window int) float64) bool {
+func simulateRollout(rng *rand.Rand, perWindow int, limit appspec.Percent, excess float64, errorRate func(window int) float64) bool {
 	var total Comparison
 	for window := range 60 {
 		var updated, old ResponseCounts
@@ -60,7 +62,7 @@ func TestSimulatedRollouts(t *testing.T) {
 	constant := func(rate float64) func(int) float64 { return func(int) float64 { return rate } }
 	for _, c := range []struct {
 		name      string
-		limit     Percent
+		limit     appspec.Percent
 		excess    float64
 		errorRate func(int) float64
 		min, max  int // rollbacks, with 50 requests in a window

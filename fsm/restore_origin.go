@@ -3,6 +3,8 @@ package fsm
 import (
 	"cmp"
 	"slices"
+
+	"orch/fsm/appspec"
 )
 
 // IsImported reports whether the data were imported or restored under a new name. Without a Project,
@@ -28,7 +30,7 @@ func (d *draft) recordOrigin(v RestoredVolume) {
 	project := v.From.Project
 	owner, owned := d.VolumeOwner(name)
 	ownedByOther := owned && owner != project
-	if ownedByOther || !ValidProjectName(project) || d.IsPreview(project) {
+	if ownedByOther || !appspec.ValidProjectName(project) || d.IsPreview(project) {
 		return
 	}
 	record.Project = project
@@ -37,8 +39,9 @@ func (d *draft) recordOrigin(v RestoredVolume) {
 	// A project that already has a volume for that name keeps it.
 	plainOwner, _ := d.VolumeOwner(nameInFile)
 	known := d.SeparatedNames(project).Volumes
-	if ValidName(nameInFile) && plainOwner != project && known[nameInFile] == "" && !hasValue(known, name) {
-		d.recordSeparated(Spec{Project: project, Separated: Separated{Volumes: map[string]string{nameInFile: name}}})
+	if appspec.ValidName(nameInFile) && plainOwner != project && known[nameInFile] == "" && !hasValue(known, name) {
+		d.recordSeparated(appspec.Spec{Project: project,
+			Separated: appspec.Separated{Volumes: map[string]string{nameInFile: name}}})
 	}
 }
 

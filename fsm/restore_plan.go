@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"orch/fsm/appspec"
 )
 
 // OwnerLoss says since when no node with a volume's directory has been up.
@@ -118,7 +120,7 @@ func (s *State) CheckRestoreNode(volumes []RestoredVolume, node string) error {
 // checkUsersFit refuses a node that lacks the labels of a volume's users, or has no room for one more
 // replica.
 func (s *State) checkUsersFit(key string, n Node) error {
-	name, _, _ := ParseVolumeKey(key)
+	name, _, _ := appspec.ParseVolumeKey(key)
 	replicas := filter(s.Volumes, func(r VolumeRecord) bool { return r.Name() == name && r.Key != key && r.Node == n.ID })
 	for _, user := range s.VolumeUsers(name) {
 		switch sv, _ := s.Service(user); {

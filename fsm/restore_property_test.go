@@ -7,15 +7,18 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"orch/fsm/appspec"
 )
 
 const testRestoreDelay = 20 * time.Second
 
-func restoringSpec(service, quiesce string, volumes ...string) Spec {
-	s := Spec{Name: service, Image: "a:1", Private: true, Scale: Scale{Max: 1}}
+func restoringSpec(service, quiesce string, volumes ...string) appspec.Spec {
+	s := appspec.Spec{Name: service, Image: "a:1", Private: true, Scale: appspec.Scale{Max: 1}}
 	for _, name := range volumes {
-		s.Volumes = append(s.Volumes, Volume{Name: name, Target: "/" + name, Scope: ScopeCluster, IfLost: IfLostRestore,
-			RestoreAfter: Duration(testRestoreDelay), Backup: &Backup{Quiesce: quiesce}})
+		s.Volumes = append(s.Volumes, appspec.Volume{Name: name, Target: "/" + name, Scope: appspec.ScopeCluster,
+			IfLost:       appspec.IfLostRestore,
+			RestoreAfter: appspec.Duration(testRestoreDelay), Backup: &appspec.Backup{Quiesce: quiesce}})
 	}
 	return s.WithDefaults()
 }
@@ -47,7 +50,7 @@ func drawRestoreCommand(t *rapid.T, s *State) Command {
 		from, _ := s.StandbyOf(key)
 		begin.Volumes = []RestoredVolume{{Key: key, Epoch: record.Epoch, From: oneOf(t, from, RestoreSource{Key: "a", Backup: "4f1c"})}}
 	case s.WantedLease(key) == 0:
-		return PutService{Spec: restoringSpec(oneOf(t, testServices...), oneOf(t, QuiescePause, QuiesceStop), oneOf(t, []string{"a"}, []string{"a", "b"})...)}
+		return PutService{Spec: restoringSpec(oneOf(t, testServices...), oneOf(t, appspec.QuiescePause, appspec.QuiesceStop), oneOf(t, []string{"a"}, []string{"a", "b"})...)}
 	case run.ID != 0:
 		return oneOf[Command](t, ReportStandby{ID: run.ID, Node: run.To, Copied: true}, FreezeStandby{ID: run.ID},
 			ConfirmStandby{ID: run.ID, Node: run.From}, FinishStandby{ID: run.ID, Node: run.To, Bytes: make([]int64, len(s.StandbyRunOf(run.ID)))})
@@ -63,7 +66,7 @@ func drawRestoreCommand(t *rapid.T, s *State) Command {
 		}
 		return report
 	case len(unleased) > 0:
-		return ConfirmLease{Key: unleased[0].Key, Node: unleased[0].Node, Epoch: unleased[0].Epoch, Delay: Duration(testRestoreDelay)}
+		return ConfirmLease{Key: unleased[0].Key, Node: unleased[0].Node, Epoch: unleased[0].Epoch, Delay: appspec.Duration(testRestoreDelay)}
 	case b.Standby.ID == 0 || drawUniform(t, 2) == 0:
 		return BeginStandby{Key: key, Seen: s.Applied, To: node}
 	default:

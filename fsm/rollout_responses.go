@@ -2,8 +2,9 @@ package fsm
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
+
+	"orch/fsm/appspec"
 )
 
 // ResponseReport is what the proxy of one node has seen of the current rollout.
@@ -41,25 +42,11 @@ func (sv Service) ReportedBy(node string) Comparison {
 	return Comparison{}
 }
 
-func (s Spec) checkMaxErrors(check func(ok bool, key string, value any, want string)) {
-	const key = "rollout.max_errors"
-	if s.Rollout.MaxErrors == "" {
-		return
-	}
-	n, ok := s.Rollout.MaxErrors.number()
-	check(ok && n < 100, key, fmt.Sprintf("%q", s.Rollout.MaxErrors), "a percentage below 100% with its sign, such as 5% or 0.5%")
-	if s.RunOnce {
-		check(false, key, "", runOnceConflict)
-		return
-	}
-	check(s.Protocol != TCP, key, "", "cannot be set for a TCP service, whose responses the proxy does not read: use rollout.check instead")
-}
-
 // CountsBuilds reports whether the proxy should count a service's responses for each build. That
 // is while a build that has never been good replaces another, or its first response is watched for.
 func CountsBuilds(v *State, s Service) bool {
 	newest := s.Newest()
-	servesRequests := s.Spec.Protocol != TCP && !s.Spec.RunOnce
+	servesRequests := s.Spec.Protocol != appspec.TCP && !s.Spec.RunOnce
 	if v.AtLevel() < TrafficLevel || !servesRequests {
 		return false
 	}

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"errors"
-	"strings"
 	"testing"
 )
 
@@ -45,15 +44,6 @@ func TestResponseReportsAreCountedOnce(t *testing.T) {
 	} {
 		if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, c); !errors.Is(err, want) {
 			t.Errorf("%+v: %v, want %v", c, err, want)
-		}
-	}
-}
-
-func TestMaxErrorsNeedsHTTPResponses(t *testing.T) {
-	for _, s := range []Spec{{Protocol: TCP}, {RunOnce: true}} {
-		s.Name, s.Image, s.Rollout.MaxErrors = "db", "db:1", "5%"
-		if err := s.WithDefaults().Validate(); err == nil || !strings.Contains(err.Error(), "rollout.max_errors: cannot be set") {
-			t.Errorf("error = %v, want a refusal of rollout.max_errors", err)
 		}
 	}
 }

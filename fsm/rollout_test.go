@@ -7,12 +7,14 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"orch/fsm/appspec"
 )
 
 // withSecondRevision returns twoNodeCluster with a second revision that has a different image.
 func withSecondRevision(t testing.TB) *State {
 	s := mustApply(t, twoNodeCluster(t), EndRollout{Service: "acts", Revision: 1, Outcome: Good})
-	return mustApply(t, s, PutService{Spec: Spec{Name: "acts", Image: "acts:2"}.WithDefaults(), Base: 1, By: "ann", Why: "release 2"})
+	return mustApply(t, s, PutService{Spec: appspec.Spec{Name: "acts", Image: "acts:2"}.WithDefaults(), Base: 1, By: "ann", Why: "release 2"})
 }
 
 func actsService(t testing.TB, s *State) Service {
@@ -62,7 +64,7 @@ func TestRenewSurvivesConcurrentChanges(t *testing.T) {
 		return mustApply(t, s, SetNodeStatus{ID: id, Seen: n.Index, Status: status})
 	}
 	t.Run("a newer spec", func(t *testing.T) {
-		s := mustApply(t, draining(t), PutService{Spec: Spec{Name: "acts", Image: "acts:3"}.WithDefaults()})
+		s := mustApply(t, draining(t), PutService{Spec: appspec.Spec{Name: "acts", Image: "acts:3"}.WithDefaults()})
 		s = mustApply(t, s, Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: Stopped})
 		if r := actsRow(t, s, 1); r.Build != 3 || r.Image != "acts:3" {
 			t.Errorf("row = %+v, want build 3", r)
@@ -203,10 +205,10 @@ func TestFingerprintIdentifiesImageAcrossEngines(t *testing.T) {
 // Revisions that are still running, and the last good one, are kept.
 func TestRevisionsAreBounded(t *testing.T) {
 	s := twoNodeCluster(t) // two rows of build 1
-	s = mustApply(t, s, PutService{Spec: Spec{Name: "acts", Image: "acts:2"}.WithDefaults()})
+	s = mustApply(t, s, PutService{Spec: appspec.Spec{Name: "acts", Image: "acts:2"}.WithDefaults()})
 	s = mustApply(t, s, EndRollout{Service: "acts", Revision: 2, Outcome: Good})
 	for i := range 30 {
-		s = mustApply(t, s, PutService{Spec: Spec{Name: "acts", Image: "acts:2", Env: map[string]string{"N": string(rune('a' + i))}}.WithDefaults()})
+		s = mustApply(t, s, PutService{Spec: appspec.Spec{Name: "acts", Image: "acts:2", Env: map[string]string{"N": string(rune('a' + i))}}.WithDefaults()})
 	}
 	sv := actsService(t, s)
 	if len(sv.Revisions) != MaxRevisions || sv.Revisions[0].Number != 1 || sv.Revisions[1].Number != 2 || sv.Newest().Number != 32 {
@@ -228,16 +230,16 @@ func TestSameContainers(t *testing.T) {
 	base.Hosts = []string{"a.example"}
 	base.Headers, base.Redirect, base.Page = map[string]string{"X-Frame-Options": "DENY"}, map[string]string{"/old": "/new"}, "<p>Soon"
 	base.Before, base.BeforeTimeout = []string{"/acts", "migrate"}, 60e9
-	base.Jobs = map[string]Job{"backup": {Schedule: "@daily", Command: []string{"backup"}}}
-	base.Project, base.Mounts = "shop", []Mount{{Source: "/srv/www", Target: "/www"}}
+	base.Jobs = map[string]appspec.Job{"backup": {Schedule: "@daily", Command: []string{"backup"}}}
+	base.Project, base.Mounts = "shop", []appspec.Mount{{Source: "/srv/www", Target: "/www"}}
 	base.Separated.Services = map[string]string{"db": "shop-db"}
 	base.Nodes = map[string]string{"disk": "ssd"}
-	base.Private, base.Protocol, base.PublicPort = true, TCP, 5432
+	base.Private, base.Protocol, base.PublicPort = true, appspec.TCP, 5432
 	base.Files = samples()["05-put-service-level-8"].(PutService).Spec.Files
-	base.Hostname, base.Init, base.ShmSize, base.Ulimits, base.DefaultsLevel = "broker", new(false), "1g", map[string]Ulimit{"core": {}}, ContainerOptionsLevel
-	base.RunOnce, base.Restart, base.DependsOn = true, RestartOnFailure, map[string]string{"db": ConditionHealthy}
+	base.Hostname, base.Init, base.ShmSize, base.Ulimits, base.DefaultsLevel = "broker", new(false), "1g", map[string]appspec.Ulimit{"core": {}}, appspec.ContainerOptionsLevel
+	base.RunOnce, base.Restart, base.DependsOn = true, appspec.RestartOnFailure, map[string]string{"db": appspec.ConditionHealthy}
 	base.Bundles = composeLevelSpec().Bundles
-	base.Ready, base.Alert, base.EnvSet = &Probe{Path: "/primary"}, alertSpec().Alert, sampleEnvSet()
+	base.Ready, base.Alert, base.EnvSet = &appspec.Probe{Path: "/primary"}, alertSpec().Alert, sampleEnvSet()
 	base.KeepAlive, base.MaxInFlight = new(false), 8
 	base.Deny = sampleDenyRules()
 	traffic := trafficLevelSpec()
@@ -254,12 +256,12 @@ func TestSameContainers(t *testing.T) {
 		if name == "Health" {
 			changed.Health = base.Health
 			changed.Health.Failures = 9
-			if !SameContainers(base, changed) {
+			if !appspec.SameContainers(base, changed) {
 				t.Error("changing health.failures replaces the containers")
 			}
 			changed.Health.Path = "/other"
 		}
-		if got, want := SameContainers(base, changed), slices.Contains(inPlace, name); got != want {
+		if got, want := appspec.SameContainers(base, changed), slices.Contains(inPlace, name); got != want {
 			t.Errorf("SameContainers without %s = %v, want %v", name, got, want)
 		}
 	}

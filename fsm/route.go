@@ -4,54 +4,18 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"path"
 	"slices"
-	"strconv"
+
+	"orch/fsm/appspec"
 )
 
 // ErrRouteTaken means that a route belongs to another service.
 var ErrRouteTaken = errors.New("route conflict")
 
-// Route matches requests by host and path prefix.
-type Route struct {
-	Host string // empty matches any host that no other route has
-	Path string
-}
-
-func (r Route) String() string { return r.Host + r.Path }
-
-// NormalRoute returns a route in the form used for comparison. The host is as in NormalHost. The
-// path prefix is decoded, and has no empty or dot segments and no trailing slash, so /shop, /shop/,
-// //shop and /%73hop are equal.
-func NormalRoute(host, prefix string) Route {
-	return Route{NormalHost(host), path.Clean("/" + unescapePath(prefix))}
-}
-
-// unescapePath decodes %XX. A string with an invalid escape is returned unchanged.
-func unescapePath(s string) string {
-	out := make([]byte, 0, len(s))
-	for i := 0; i < len(s); i++ {
-		if s[i] != '%' {
-			out = append(out, s[i])
-			continue
-		}
-		if i+2 >= len(s) {
-			return s
-		}
-		b, err := strconv.ParseUint(s[i+1:i+3], 16, 8)
-		if err != nil {
-			return s
-		}
-		out = append(out, byte(b))
-		i += 2
-	}
-	return string(out)
-}
-
 // RouteOwners maps each normalized route to the service that owns it. If several declare it,
 // services that are not being deleted win, and then the oldest.
-func (s *State) RouteOwners() map[Route]string {
-	owners := map[Route]string{}
+func (s *State) RouteOwners() map[appspec.Route]string {
+	owners := map[appspec.Route]string{}
 	for _, sv := range s.ByAge() {
 		for _, r := range sv.Spec.NormalRoutes() {
 			if _, taken := owners[r]; !taken {
@@ -79,7 +43,7 @@ func (s *State) ByAge() []Service {
 
 // Shadow is a route that one service declares but another owns.
 type Shadow struct {
-	Route          Route
+	Route          appspec.Route
 	Service, Owner string
 }
 
@@ -105,33 +69,9 @@ func (sv Service) createdAt() int64 {
 	return sv.Added
 }
 
-// Names returns the hosts of a spec. A spec without hosts serves any host, which is written as "".
-func (s Spec) Names() []string {
-	if len(s.Hosts) == 0 {
-		return []string{""}
-	}
-	return s.Hosts
-}
-
-// NormalRoutes returns the normalized routes of a spec: every path prefix for every host. No prefix means
-// all paths.
-func (s Spec) NormalRoutes() []Route {
-	prefixes := s.Routes
-	if len(prefixes) == 0 && s.Public() {
-		prefixes = []string{"/"}
-	}
-	out := make([]Route, 0, len(prefixes))
-	for _, host := range s.Names() {
-		for _, p := range prefixes {
-			out = append(out, NormalRoute(host, p))
-		}
-	}
-	return out
-}
-
 // CheckRoutes returns an error if spec claims a route, a public port or an alias that is taken. A
 // service may keep the routes it already has, because an earlier release allowed duplicates.
-func (s *State) CheckRoutes(spec Spec) error {
+func (s *State) CheckRoutes(spec appspec.Spec) error {
 	if err := cmp.Or(s.checkPublishedPorts(spec), s.checkAliasClashes(spec), s.checkReplicaNames(spec)); err != nil {
 		return err
 	}
@@ -168,7 +108,7 @@ func (s *State) CheckRoutes(spec Spec) error {
 const composeKeyHint = " (in a Compose file, under x-orch)"
 
 // copyHint shows how two projects of one Compose file get different values of a setting.
-func (s *State) copyHint(spec Spec, owner, setting, variable string) string {
+func (s *State) copyHint(spec appspec.Spec, owner, setting, variable string) string {
 	if sv, _ := s.Service(owner); !spec.Source.Compose || sv.Spec.Project == "" || sv.Spec.Project == spec.Project {
 		return ""
 	}
@@ -186,16 +126,16 @@ func (s *State) describeService(name string) string {
 
 // routeConflicts returns a function that reports whether a route is unavailable to service, and who
 // owns it.
-func (s *State) routeConflicts(service string) func(Route) (owner string, taken bool) {
+func (s *State) routeConflicts(service string) func(appspec.Route) (owner string, taken bool) {
 	if s.AtLevel() < 2 {
-		return func(Route) (string, bool) { return "", false }
+		return func(appspec.Route) (string, bool) { return "", false }
 	}
-	var had map[Route]bool
+	var had map[appspec.Route]bool
 	if old, ok := s.Service(service); ok && !old.Removing {
 		had = setOf(old.Spec.NormalRoutes())
 	}
 	owners := s.RouteOwners()
-	return func(r Route) (string, bool) {
+	return func(r appspec.Route) (string, bool) {
 		name, taken := owners[r]
 		owner, _ := s.Service(name)
 		return name, taken && name != service && !owner.Removing && !had[r]
@@ -213,12 +153,12 @@ func (s *State) RouteConflictHint(service string) string {
 
 // withoutTakenRoutes returns the spec of a rollback without the hosts, routes, ports or aliases that
 // other services have taken since. If no route would be left, the service keeps its current ones.
-func (s *State) withoutTakenRoutes(sv Service, target Spec) Spec {
+func (s *State) withoutTakenRoutes(sv Service, target appspec.Spec) appspec.Spec {
 	taken := s.routeConflicts(target.Name)
 	target = s.withoutTakenAliases(s.withoutTakenPorts(sv.Spec, target))
 
 	anyTaken := func(hosts, routes []string) bool {
-		return slices.ContainsFunc(Spec{Hosts: hosts, Routes: routes}.NormalRoutes(), func(r Route) bool { _, conflict := taken(r); return conflict })
+		return slices.ContainsFunc(appspec.Spec{Hosts: hosts, Routes: routes}.NormalRoutes(), func(r appspec.Route) bool { _, conflict := taken(r); return conflict })
 	}
 
 	hosts := slices.DeleteFunc(slices.Clone(target.Hosts), func(h string) bool { return anyTaken([]string{h}, target.Routes) })

@@ -2,44 +2,14 @@ package fsm
 
 import (
 	"errors"
-	"net/url"
 	"strings"
 	"testing"
 
-	"pgregory.net/rapid"
+	"orch/fsm/appspec"
 )
 
-func TestNormalRoute(t *testing.T) {
-	for route, want := range map[string]string{
-		"/": "/", "": "/", "//": "/", "/shop": "/shop", "/shop/": "/shop", "//shop": "/shop", "/%73hop": "/shop", "/./shop//": "/shop",
-		"/a/../shop": "/shop", "/Shop": "/Shop", "/caf%C3%A9": "/café", "/100%": "/100%",
-	} {
-		if got := NormalRoute("", route); got != (Route{Path: want}) {
-			t.Errorf("%q becomes %q, want %q", route, got, want)
-		}
-	}
-	if got := NormalRoute("*.Shop.Example.com.", "/cart/").String(); got != "*.shop.example.com/cart" {
-		t.Errorf("with a host it is %q", got)
-	}
-}
-
-// The state machine has its own copy, because the standard library may change between Go releases
-// and make nodes diverge.
-func TestUnescapePathMatchesStandardLibrary(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		s := rapid.StringOf(rapid.SampledFrom([]rune("%%%/02aFfgé+- "))).Draw(t, "route")
-		want, err := url.PathUnescape(s)
-		if err != nil {
-			want = s
-		}
-		if got := unescapePath(s); got != want {
-			t.Fatalf("%q becomes %q, want %q", s, got, want)
-		}
-	})
-}
-
 func putWithRoutes(name string, routes ...string) PutService {
-	s := Spec{Name: name, Image: name + ":1", Routes: routes}.WithDefaults()
+	s := appspec.Spec{Name: name, Image: name + ":1", Routes: routes}.WithDefaults()
 	return PutService{Spec: s}
 }
 
@@ -61,7 +31,7 @@ func TestRouteBelongsToOneService(t *testing.T) {
 	s = mustApply(t, s, putWithRoutes("shop", "/shop", "/cart"))
 	s = mustApply(t, s, RemoveService{Name: "acts"})
 	s = mustApply(t, s, putWithRoutes("front"))
-	if got := s.RouteOwners()[Route{Path: "/"}]; got != "front" || len(s.Shadowed()) > 0 {
+	if got := s.RouteOwners()[appspec.Route{Path: "/"}]; got != "front" || len(s.Shadowed()) > 0 {
 		t.Errorf("/ belongs to %q while acts is being deleted; shadowed routes = %v", got, s.Shadowed())
 	}
 	if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, putWithRoutes("acts")); !errors.Is(err, ErrRouteTaken) {
@@ -75,10 +45,10 @@ func TestLegacyRouteConflictIsPreserved(t *testing.T) {
 	s := mustApply(t, twoNodeCluster(t), putWithRoutes("aaa"))
 	for _, level := range []int{1, 2} {
 		s = mustApply(t, s, SetLevel{Level: level, Seen: 1 << 20})
-		if got := s.RouteOwners()[Route{Path: "/"}]; got != "acts" {
+		if got := s.RouteOwners()[appspec.Route{Path: "/"}]; got != "acts" {
 			t.Errorf("level %d: / belongs to %q", level, got)
 		}
-		if got := s.Shadowed(); len(got) != 1 || got[0] != (Shadow{Route{Path: "/"}, "aaa", "acts"}) {
+		if got := s.Shadowed(); len(got) != 1 || got[0] != (Shadow{appspec.Route{Path: "/"}, "aaa", "acts"}) {
 			t.Errorf("level %d: shadowed routes = %v", level, got)
 		}
 		for range MaxRevisions + 2 {
@@ -89,7 +59,7 @@ func TestLegacyRouteConflictIsPreserved(t *testing.T) {
 			}
 		}
 	}
-	if got := s.RouteOwners()[Route{Path: "/"}]; got != "acts" {
+	if got := s.RouteOwners()[appspec.Route{Path: "/"}]; got != "acts" {
 		t.Errorf("after many revisions / belongs to %q", got)
 	}
 }

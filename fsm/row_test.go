@@ -1,6 +1,10 @@
 package fsm
 
-import "testing"
+import (
+	"testing"
+
+	"orch/fsm/appspec"
+)
 
 // lastEvent returns the newest event.
 func lastEvent(s *State) Event { return s.Events[len(s.Events)-1] }
@@ -8,7 +12,7 @@ func lastEvent(s *State) Event { return s.Events[len(s.Events)-1] }
 func TestRelaunchResetsGenerationState(t *testing.T) {
 	s := twoNodeCluster(t)
 	began := actsRow(t, s, 1).Began
-	s = mustApply(t, s, PutService{Spec: Spec{Name: "acts", Image: "acts:2"}.WithDefaults()})
+	s = mustApply(t, s, PutService{Spec: appspec.Spec{Name: "acts", Image: "acts:2"}.WithDefaults()})
 	s = mustApply(t, s, Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: Running, LocalAddr: "172.17.0.2:8000"})
 	s = mustApply(t, s, SetStatus{Row: actsRow(t, s, 1).Row(), Status: true})
 	s = mustApply(t, s, BackOff{Row: actsRow(t, s, 1).Row(), RetryAt: s.Stamp + 5000, Failures: 1, Reason: "next try in 5s"})

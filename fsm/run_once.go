@@ -1,20 +1,9 @@
 package fsm
 
 import (
-	"fmt"
 	"slices"
-	"strconv"
-	"strings"
-)
 
-// The values of Spec.Restart. Empty is RestartNo for a service that runs once, and RestartAlways
-// for all others.
-const (
-	RestartAlways = "always"
-	// RestartOnFailure does not restart a container that exits with code 0 by itself. In a service
-	// that runs once, the suffix :N limits the retries.
-	RestartOnFailure = "on-failure"
-	RestartNo        = "no"
+	"orch/fsm/appspec"
 )
 
 // FinishedContainer is a container that has exited and is not restarted. It has no row, so it holds
@@ -28,49 +17,6 @@ type FinishedContainer struct {
 	Failed     bool   `json:"failed,omitempty"`
 	Reason     string `json:"reason,omitempty"`
 	At         int64  `json:"at"` // timestamp, ms
-}
-
-// MayComplete reports whether a container that exits with code 0 by itself is done.
-func (s Spec) MayComplete() bool { return s.RunOnce || s.Restart == RestartOnFailure }
-
-// Retries returns how often a failed container of a service that runs once is started again.
-func (s Spec) Retries() (n int, limited bool) {
-	if s.Restart == RestartOnFailure {
-		return 0, false
-	}
-	n, _ = strconv.Atoi(strings.TrimPrefix(s.Restart, RestartOnFailure+":"))
-	return n, true
-}
-
-// withRunOnceDefaults turns off what only a server needs.
-func (s Spec) withRunOnceDefaults() Spec {
-	if !s.RunOnce {
-		return s
-	}
-	s.Private = true
-	setDefault(&s.Health.Type, HealthNone)
-	setDefault(&s.Scale.Max, max(1, s.Scale.Min))
-	setDefault(&s.Rollout.Order, StopFirst)
-	return s
-}
-
-const runOnceConflict = "cannot be set for a service that runs once: remove it, or remove run_once"
-
-// checkRunOnce validates run_once and restart.
-func (s Spec) checkRunOnce(check func(ok bool, key string, value any, want string)) {
-	if !s.RunOnce {
-		check(slices.Contains([]string{"", RestartAlways, RestartOnFailure}, s.Restart), "restart", strconv.Quote(s.Restart),
-			`"always" or "on-failure"; "no" and "on-failure:N" require run_once: true`)
-		return
-	}
-	n, limited := s.Retries()
-	hasRetryCount := n > 0 && s.Restart == fmt.Sprintf("%s:%d", RestartOnFailure, n)
-	check(!limited || s.Restart == "" || s.Restart == RestartNo || hasRetryCount,
-		"restart", strconv.Quote(s.Restart), `"no", "on-failure" or a number of retries such as "on-failure:3", because of run_once`)
-	check(s.HealthType() == HealthNone && len(s.Health.Command) == 0, "health", "", runOnceConflict)
-	check(len(s.Ports) == 0, "ports", "", runOnceConflict)
-	check(s.Rollout.Order != StartFirst, "rollout.order", "", StartFirst+" "+runOnceConflict)
-	check(s.Scale.Max == s.Scale.Min, "scale.max", s.Scale.Max, "the value of scale.min; a service that runs once does not autoscale")
 }
 
 // FinishedContainers returns the containers of the newest build that are not restarted.
@@ -150,28 +96,20 @@ const serverAfter = 10 * 60 * 1000
 // server that exits has failed, and must not replace it.
 func (s *State) isServer(sv Service, row Container) bool {
 	if slices.ContainsFunc(s.rows(sv.Name), func(other Container) bool {
-		return other.Status && s.Stamp-other.Since >= serverAfter && sv.SpecOf(other).expectsConnections()
+		return other.Status && s.Stamp-other.Since >= serverAfter && sv.SpecOf(other).ExpectsConnections()
 	}) {
 		return true
 	}
 	turnedUnhealthy := row.Proven && !row.Status
 	ranLong := s.Stamp-row.Began >= serverAfter
-	if s.AtLevel() >= ProjectLevel && turnedUnhealthy && ranLong && sv.SpecOf(row).expectsConnections() {
+	if s.AtLevel() >= ProjectLevel && turnedUnhealthy && ranLong && sv.SpecOf(row).ExpectsConnections() {
 		return true // it has closed its port some time before it exited
 	}
 	if row.Build != sv.Newest().Build || len(sv.Finished) > 0 || sv.BuildWasGood(row.Build) {
 		return false
 	}
 	last, ok := sv.LastGood()
-	return ok && (last.Spec.expectsConnections() || last.Spec.HealthType() == HealthCommand)
-}
-
-// expectsConnections reports whether the health check or its fallback connects to the container.
-func (s Spec) expectsConnections() bool {
-	if s.ChecksByCommand() {
-		return s.Health.Fallback != "" && s.Health.Fallback != HealthNone
-	}
-	return s.HealthType() != HealthNone
+	return ok && (last.Spec.ExpectsConnections() || last.Spec.HealthType() == appspec.HealthCommand)
 }
 
 // finishResult is how a container has finished.

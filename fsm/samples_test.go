@@ -1,23 +1,27 @@
 package fsm
 
-import "maps"
+import (
+	"maps"
+
+	"orch/fsm/appspec"
+)
 
 // samples returns every kind of command, with each field set in at least one. A new field gets a
 // new sample; released ones must not change.
 func samples() map[string]Command {
 	r := Row{Service: "acts", Number: 3, Generation: 2, Seen: 41}
-	spec := Spec{
+	spec := appspec.Spec{
 		Name: "acts", Image: "acts:1", Command: []string{"--x"}, Env: map[string]string{"A": "1", "B": "2"}, User: "10001:10001",
-		Volumes: []Volume{{Name: "acts", Target: "/data"}}, ExposeInternal: true, DebugHeaders: true,
+		Volumes: []appspec.Volume{{Name: "acts", Target: "/data"}}, ExposeInternal: true, DebugHeaders: true,
 	}.WithDefaults()
 	second := spec // with the fields of level 2
 	second.Health.Host = "acts.example"
 	third := spec // with the fields of level 3
-	third.Health.Silence, third.Rollout.Steady = Duration(45e9), Duration(20e9)
+	third.Health.Silence, third.Rollout.Steady = appspec.Duration(45e9), appspec.Duration(20e9)
 	fourth := spec // with the fields of level 4
-	fourth.Volumes = []Volume{{Name: "db", Target: "/data", IfLost: IfLostWait}}
+	fourth.Volumes = []appspec.Volume{{Name: "db", Target: "/data", IfLost: appspec.IfLostWait}}
 	fifth := spec // with the fields of level 5
-	fifth.Pull = PullAlways
+	fifth.Pull = appspec.PullAlways
 	sixth := spec // with the fields of level 6
 	sixth.Hosts, sixth.Routes = []string{"shop.example.com", "*.shop.example.com"}, []string{"/", "/cart"}
 	seventh := spec // with the fields of level 7
@@ -26,17 +30,18 @@ func samples() map[string]Command {
 	seventh.StripPrefix = true
 	seventh.Labels = map[string]string{"team": "photos"}
 	eighth := spec // with the fields of level 8
-	eighth.Protocol, eighth.PublicPort, eighth.Routes = TCP, 5432, nil
-	eighth.Health.Type, eighth.Health.Command, eighth.Health.Interval = HealthCommand, []string{"pg_isready"}, Duration(5e9)
-	eighth.Nodes, eighth.Scale.PerNode, eighth.Scale.Count, eighth.Project = map[string]string{"disk": "ssd"}, 2, AllRequests, "shop"
-	eighth.Files = []File{{Target: "/etc/db.conf", Content: "port = 5432\n"}, {Target: "/run/secrets/key", Content: "sealed:AQID", Encoding: Base64, Secret: true, Executable: true}}
+	eighth.Protocol, eighth.PublicPort, eighth.Routes = appspec.TCP, 5432, nil
+	eighth.Health.Type, eighth.Health.Command, eighth.Health.Interval = appspec.HealthCommand, []string{"pg_isready"}, appspec.Duration(5e9)
+	eighth.Nodes, eighth.Scale.PerNode, eighth.Scale.Count, eighth.Project = map[string]string{"disk": "ssd"}, 2, appspec.AllRequests, "shop"
+	eighth.Files = []appspec.File{{Target: "/etc/db.conf", Content: "port = 5432\n"}, {Target: "/run/secrets/key", Content: "sealed:AQID", Encoding: appspec.Base64, Secret: true, Executable: true}}
 	eighth.Headers, eighth.Redirect, eighth.Page = map[string]string{"X-Frame-Options": "DENY"}, map[string]string{"/old": "/new"}, "<p>Soon"
 	eighth.Before = []string{"/acts", "migrate"}
-	eighth.Mounts = []Mount{{Source: "/srv/www", Target: "/www", Writable: true}}
+	eighth.Mounts = []appspec.Mount{{Source: "/srv/www", Target: "/www", Writable: true}}
 	ninth := spec // with the fields of level 9
 	ninth.Scale.InFlight, ninth.Scale.CPU, ninth.Scale.RequestsPerContainer = 8, 70, 0
 	eleventh := spec // with the fields of level 11
-	eleventh.Volumes, eleventh.Rollout.Order = []Volume{{Name: "db", Target: "/data", Scope: ScopeCluster}}, StopFirst
+	eleventh.Volumes, eleventh.Rollout.Order = []appspec.Volume{{Name: "db", Target: "/data",
+		Scope: appspec.ScopeCluster}}, appspec.StopFirst
 	hidden := spec
 	hidden.Private, hidden.Routes = true, nil
 	pair := KeyPair{Chain: []byte{0x30, 2}, Key: "sealed:AQID", Issuer: "Test CA", From: 1_700_000_000_000, Until: 1_707_776_000_000}
@@ -126,8 +131,8 @@ func samples() map[string]Command {
 
 		"05-put-service-level-11": PutService{Spec: eleventh, DataFrom: "n1"},
 		"05-put-service-stopped":  PutService{Spec: spec, Stopped: true},
-		"05-put-service-separate": PutService{Spec: Spec{Name: "shop-db", Image: "postgres:16", Project: "shop", Volumes: []Volume{{Name: "shop-data", Target: "/data"}},
-			Separated: Separated{Services: map[string]string{"db": "shop-db"}, Volumes: map[string]string{"data": "shop-data"}}}},
+		"05-put-service-separate": PutService{Spec: appspec.Spec{Name: "shop-db", Image: "postgres:16", Project: "shop", Volumes: []appspec.Volume{{Name: "shop-data", Target: "/data"}},
+			Separated: appspec.Separated{Services: map[string]string{"db": "shop-db"}, Volumes: map[string]string{"data": "shop-data"}}}},
 		"23-drain-node-abandon":     DrainNode{ID: "n1", Deadline: 1_700_000_600_000, AbandonData: true},
 		"27-stop-service":           StopService{Service: "db", Stopped: true, By: "alice"},
 		"60-report-volumes-written": ReportVolumes{Node: "n1", Seen: 41, Directories: []FoundDirectory{{Key: "etcd.2", Epoch: 7, Written: true}}},
@@ -142,7 +147,7 @@ func samples() map[string]Command {
 		"68-finish-move":            FinishMove{ID: 42, Node: "n2", Copied: []string{"db"}},
 		"69-abort-move":             AbortMove{ID: 42, Node: "n2", Reason: "no space"},
 
-		"05-put-service-before-timeout": PutService{Spec: Spec{Name: "shop", Image: "shop:8", Before: []string{"migrate"}, BeforeTimeout: 60e9}},
+		"05-put-service-before-timeout": PutService{Spec: appspec.Spec{Name: "shop", Image: "shop:8", Before: []string{"migrate"}, BeforeTimeout: 60e9}},
 		"26-end-task-canceled":          EndTask{Service: "acts", Build: 4, Attempt: 2, Node: "n1", Canceled: true, Reason: "canceled"},
 		"28-time-out-task":              TimeOutTask{Service: "acts", Build: 4, Attempt: 2, Reason: "it did not finish within before_timeout (1m0s)"},
 
@@ -161,14 +166,14 @@ func samples() map[string]Command {
 		"170-set-wireguard":    SetWireGuard{Mode: WireGuardOn, By: "alice"},
 		"171-report-wireguard": wireGuardReport(1, true),
 
-		"05-put-service-named-user": PutService{Spec: Spec{Name: "db", Image: "postgres:16", User: "postgres"}},
-		"05-put-service-container-options": PutService{Spec: Spec{
-			Name: "db", Image: "postgres:16", Hostname: "primary", Init: new(false), ShmSize: "256m", Ulimits: map[string]Ulimit{"nofile": {1024, 4096}},
-			DefaultsLevel: 12, Files: []File{{Target: "/etc/db.conf", Content: "ssl = on", Mode: "0640"}},
+		"05-put-service-named-user": PutService{Spec: appspec.Spec{Name: "db", Image: "postgres:16", User: "postgres"}},
+		"05-put-service-container-options": PutService{Spec: appspec.Spec{
+			Name: "db", Image: "postgres:16", Hostname: "primary", Init: new(false), ShmSize: "256m", Ulimits: map[string]appspec.Ulimit{"nofile": {1024, 4096}},
+			DefaultsLevel: 12, Files: []appspec.File{{Target: "/etc/db.conf", Content: "ssl = on", Mode: "0640"}},
 		}},
 
 		"05-put-service-level-13": PutService{Spec: composeLevelSpec()},
-		"05-put-service-run-once": PutService{Spec: Spec{Name: "migrate", Image: "shop:8", RunOnce: true, Restart: "on-failure:3"}},
+		"05-put-service-run-once": PutService{Spec: appspec.Spec{Name: "migrate", Image: "shop:8", RunOnce: true, Restart: "on-failure:3"}},
 		"16-observe-completed":    Observe{Node: "n1", Service: "migrate", Number: 1, Generation: 2, Phase: Stopped, Reason: "exit code 0", Completed: true},
 		"20-renew-port":           Renew{Row: r, Node: "n1", Build: 4, Deadline: 1_700_000_030_000, Port: 8002},
 		"90-schedule-job":         ScheduleJob{Service: "shop", Job: "backup", Seen: 41, Schedule: "@daily UTC", Now: 1_700_000_000_000, Next: 1_700_006_400_000},
@@ -238,7 +243,7 @@ func samples() map[string]Command {
 		"111-report-backup-level-18-warning": ReportBackup{Key: "db", Node: "n2", Repository: "5fe1", Series: 40,
 			Stored: StoredBackup{ID: "6ac9d16e", Copy: 43, Warning: "sparse files"}},
 
-		"05-put-service-level-18-share": PutService{Spec: Spec{Name: "db", Image: "db:1", Project: "shop", SharedWith: []string{"reports"}},
+		"05-put-service-level-18-share": PutService{Spec: appspec.Spec{Name: "db", Image: "db:1", Project: "shop", SharedWith: []string{"reports"}},
 			KeepProject: true, OwnVolumes: []string{"data"}, Share: true},
 		"180-put-project": PutProject{Name: "shop", Isolated: true, Base: 7, By: "alice",
 			Settings: ProjectSettings{Hosts: []string{"*.shop.example"}, Ports: []int{5432}, CallAll: true}},
@@ -278,38 +283,41 @@ func samples() map[string]Command {
 }
 
 // composeLevelSpec sets every key of level 13 that a server can have.
-func composeLevelSpec() Spec {
-	return Spec{
+func composeLevelSpec() appspec.Spec {
+	return appspec.Spec{
 		Name: "shop", Image: "shop:8", DefaultsLevel: 13, Command: []string{"serve", "--password=${secret:db}"}, SecretArgs: map[string]string{"db": "sealed:AQID"},
 		ExtraHosts: []string{"ldap:10.0.0.7"}, DNSSearch: []string{"corp.example"}, GroupAdd: []string{"video"}, TTY: true, StdinOpen: true,
 		Sysctls: map[string]string{"net.core.somaxconn": "1024"}, Tmpfs: []string{"/run"}, TmpfsOptions: map[string]string{"/run": "exec"},
-		ImageTmp: true, AllowSetuid: true, Aliases: []string{"shop_web"}, Ports: []PublishedPort{{Public: 8080, Container: 80, Address: LoopbackAddress}},
-		Volumes: []Volume{{Name: "media", Target: "/media", ReadOnly: true, NoCopy: true}},
-		Bundles: []Bundle{{Target: "/etc/shop", Digest: "sha256:d16ed16ed16ed16ed16ed16ed16ed16ed16ed16ed16ed16ed16ed16ed16ed16e", Writable: true}},
-		Restart: RestartOnFailure, DependsOn: map[string]string{"migrate": ConditionCompleted},
-		Jobs:      map[string]Job{"backup": {Schedule: "@daily", Timezone: "Europe/Berlin", Command: []string{"backup"}, Timeout: 3600e9}},
-		Health:    Health{Type: HealthImage, Fallback: HealthTCP, IgnoreAfter: 60e9},
-		Resources: Resources{MemoryMiB: 512, CPUs: Unlimited, SwapMiB: 512}, MaxBody: Unlimited,
+		ImageTmp: true, AllowSetuid: true, Aliases: []string{"shop_web"}, Ports: []appspec.PublishedPort{{Public: 8080, Container: 80, Address: appspec.LoopbackAddress}},
+		Volumes: []appspec.Volume{{Name: "media", Target: "/media", ReadOnly: true, NoCopy: true}},
+		Bundles: []appspec.Bundle{{Target: "/etc/shop", Digest: "sha256:d16ed16ed16ed16ed16ed16ed16ed16ed16ed16ed16ed16ed16ed16ed16ed16e", Writable: true}},
+		Restart: appspec.RestartOnFailure, DependsOn: map[string]string{"migrate": appspec.ConditionCompleted},
+		Jobs:      map[string]appspec.Job{"backup": {Schedule: "@daily", Timezone: "Europe/Berlin", Command: []string{"backup"}, Timeout: 3600e9}},
+		Health:    appspec.Health{Type: appspec.HealthImage, Fallback: appspec.HealthTCP, IgnoreAfter: 60e9},
+		Resources: appspec.Resources{MemoryMiB: 512, CPUs: appspec.Unlimited, SwapMiB: 512}, MaxBody: appspec.Unlimited,
 	}
 }
 
 // backupLevelSpec sets every key of level 14.
-func backupLevelSpec() Spec {
-	return Spec{
-		Name: "db", Image: "db:17", Health: Health{Port: 8008}, Ready: &Probe{Path: "/primary", Port: 8008},
-		Rollout: Rollout{Check: &Probe{Command: []string{"caught-up"}}},
-		Volumes: []Volume{
-			{Name: "db", Target: "/data", Scope: ScopeCluster, IfLost: IfLostRestore, RestoreAfter: 120e9,
-				Backup: &Backup{Every: 300e9, Keep: "30d", Quiesce: QuiesceStop, Verify: []string{"check"}}},
-			{Name: "wal", Target: "/wal", Scope: ScopeReplica, Backup: &Backup{Dump: []string{"dump"}}},
+func backupLevelSpec() appspec.Spec {
+	return appspec.Spec{
+		Name: "db", Image: "db:17", Health: appspec.Health{Port: 8008},
+		Ready:   &appspec.Probe{Path: "/primary", Port: 8008},
+		Rollout: appspec.Rollout{Check: &appspec.Probe{Command: []string{"caught-up"}}},
+		Volumes: []appspec.Volume{
+			{Name: "db", Target: "/data", Scope: appspec.ScopeCluster, IfLost: appspec.IfLostRestore,
+				RestoreAfter: 120e9,
+				Backup: &appspec.Backup{Every: 300e9, Keep: "30d", Quiesce: appspec.QuiesceStop,
+					Verify: []string{"check"}}},
+			{Name: "wal", Target: "/wal", Scope: appspec.ScopeReplica, Backup: &appspec.Backup{Dump: []string{"dump"}}},
 		},
 	}
 }
 
 // trafficLevelSpec sets every key of level 15.
-func trafficLevelSpec() Spec {
-	return Spec{
-		Name: "acts", Image: "acts:2", Rollout: Rollout{MaxErrors: "5%"}, Compress: true, Sticky: true, Allow: []string{"10.0.0.0/8"},
-		BasicAuth: map[string]string{"alice": "sealed:AQID"}, RateLimit: &RateLimit{Requests: 100, Per: 60e9},
+func trafficLevelSpec() appspec.Spec {
+	return appspec.Spec{
+		Name: "acts", Image: "acts:2", Rollout: appspec.Rollout{MaxErrors: "5%"}, Compress: true, Sticky: true, Allow: []string{"10.0.0.0/8"},
+		BasicAuth: map[string]string{"alice": "sealed:AQID"}, RateLimit: &appspec.RateLimit{Requests: 100, Per: 60e9},
 	}
 }

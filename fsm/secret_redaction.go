@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
+
+	"orch/fsm/appspec"
 )
 
 // minRedactedLength is the length of the shortest value that is hidden. Shorter ones occur in any
@@ -59,10 +61,10 @@ func isPlainSetting(name, value string) bool {
 
 // RedactSecrets returns a container's output, or an error that may repeat its command, as PlainText
 // with "(secret)" in place of the secrets of all revisions. Call it before shortening the text.
-func (sv Service) RedactSecrets(text string, unseal func(Spec) (Spec, error)) string {
-	forms, last := secretForms{}, Spec{}
+func (sv Service) RedactSecrets(text string, unseal func(appspec.Spec) (appspec.Spec, error)) string {
+	forms, last := secretForms{}, appspec.Spec{}
 	for _, r := range sv.Revisions {
-		secrets := Spec{SecretArgs: r.Spec.SecretArgs, SecretEnv: r.Spec.SecretEnv, EnvSet: r.Spec.EnvSet,
+		secrets := appspec.Spec{SecretArgs: r.Spec.SecretArgs, SecretEnv: r.Spec.SecretEnv, EnvSet: r.Spec.EnvSet,
 			Files: r.Spec.Files}
 		if text == "" || !r.Spec.HasSecrets() || reflect.DeepEqual(secrets, last) { // most revisions keep them
 			continue
@@ -75,17 +77,10 @@ func (sv Service) RedactSecrets(text string, unseal func(Spec) (Spec, error)) st
 	return forms.redact(text)
 }
 
-// redactSpecSecrets is Service.RedactSecrets for a single spec, which must be unsealed.
-func redactSpecSecrets(s Spec, text string) string {
-	forms := secretForms{}
-	forms.addSpec(s)
-	return forms.redact(text)
-}
-
 // secretForms is the set of strings that give a secret away.
 type secretForms map[string]bool
 
-func (forms secretForms) addSpec(s Spec) {
+func (forms secretForms) addSpec(s appspec.Spec) {
 	for _, value := range s.SecretArgs {
 		forms.addValue(value)
 	}

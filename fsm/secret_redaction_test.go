@@ -5,6 +5,8 @@ import (
 	"testing"
 	"unicode"
 	"unicode/utf8"
+
+	"orch/fsm/appspec"
 )
 
 func TestPlainText(t *testing.T) {
@@ -56,10 +58,10 @@ func TestSecretsAreRedactedInEveryForm(t *testing.T) {
 		{"1", "exit 1", "exit 1"},
 		{"True", "True", "True"},
 	} {
-		for kind, s := range map[string]Spec{
+		for kind, s := range map[string]appspec.Spec{
 			"secret_env": {SecretEnv: map[string]string{"A": c.secret}},
 			"secrets":    {SecretArgs: map[string]string{"a": c.secret}},
-			"files":      {Files: []File{{Content: c.secret, Secret: true}}},
+			"files":      {Files: []appspec.File{{Content: c.secret, Secret: true}}},
 		} {
 			if got := redactSpecSecrets(s, c.text); got != c.want && (kind == "secret_env" || !strings.Contains(c.secret, "ORCH_PROXY")) {
 				t.Errorf("%s %q: %q became %q, want %q", kind, c.secret, c.text, got, c.want)
@@ -80,8 +82,8 @@ func TestPlainSettingsAreNotRedacted(t *testing.T) {
 		"NAME=correcthorsebattery": {true, true}, "CARD=4111111111111111": {true, true},
 	} {
 		name, value, _ := strings.Cut(variable, "=")
-		set := redactSpecSecrets(Spec{EnvSet: map[string]SetVariable{name: {Value: value}}}, value)
-		declared := redactSpecSecrets(Spec{SecretEnv: map[string]string{name: value}}, value)
+		set := redactSpecSecrets(appspec.Spec{EnvSet: map[string]appspec.SetVariable{name: {Value: value}}}, value)
+		declared := redactSpecSecrets(appspec.Spec{SecretEnv: map[string]string{name: value}}, value)
 		if (set != value) != hidden.set || (declared != value) != hidden.declared {
 			t.Errorf("%s became %q by env set and %q by secret_env, want hidden = %+v", variable, set, declared, hidden)
 		}
@@ -89,7 +91,7 @@ func TestPlainSettingsAreNotRedacted(t *testing.T) {
 }
 
 func TestValuesOfSecretEnvFilesAreRedacted(t *testing.T) {
-	s := Spec{Env: map[string]string{"A": "public"}, Files: []File{
+	s := appspec.Spec{Env: map[string]string{"A": "public"}, Files: []appspec.File{
 		{Content: "public"},
 		{Content: "DEBUG=no\nexport STRIPE='sk live'\r\nSALT=pepper-1 # old\nDB=mysql://u:hunter2@db\n", Secret: true},
 	}}
@@ -101,9 +103,10 @@ func TestValuesOfSecretEnvFilesAreRedacted(t *testing.T) {
 func TestSecretsOfAllRevisionsAreRedactedTogether(t *testing.T) {
 	var sv Service
 	for _, value := range []string{"hunter2", "hunter2-rotated", "rotated-again"} {
-		sv.Revisions = append(sv.Revisions, Revision{Spec: Spec{SecretEnv: map[string]string{"A": "sealed:" + value}}})
+		sv.Revisions = append(sv.Revisions,
+			Revision{Spec: appspec.Spec{SecretEnv: map[string]string{"A": "sealed:" + value}}})
 	}
-	got := sv.RedactSecrets("hunter2, hunter2-rotated-again", func(s Spec) (Spec, error) {
+	got := sv.RedactSecrets("hunter2, hunter2-rotated-again", func(s appspec.Spec) (appspec.Spec, error) {
 		return s.MapSecrets(func(_, _, v string) (string, error) { return strings.TrimPrefix(v, "sealed:"), nil })
 	})
 	if want := "(secret), (secret)"; got != want {
@@ -117,7 +120,7 @@ func FuzzRedactSecrets(f *testing.F) {
 	f.Fuzz(func(t *testing.T, other, before, after string, split uint8) {
 		const secret = "Zq81-hunter2"
 		i := int(split) % len(secret)
-		s := Spec{SecretEnv: map[string]string{"A": secret, "B": other}}
+		s := appspec.Spec{SecretEnv: map[string]string{"A": secret, "B": other}}
 		got := redactSpecSecrets(s, before+secret[:i]+"\x1b[0m"+secret[i:]+after)
 		isControl := func(r rune) bool {
 			return unicode.IsControl(r) && r != '\n' && r != '\t' || unicode.Is(unicode.Bidi_Control, r)
@@ -126,4 +129,11 @@ func FuzzRedactSecrets(f *testing.F) {
 			t.Errorf("redacted text = %q, want plain text without the secret", got)
 		}
 	})
+}
+
+// redactSpecSecrets is Service.RedactSecrets for a single spec, which must be unsealed.
+func redactSpecSecrets(s appspec.Spec, text string) string {
+	forms := secretForms{}
+	forms.addSpec(s)
+	return forms.redact(text)
 }

@@ -4,10 +4,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 func TestSecretArguments(t *testing.T) {
-	s := Spec{Name: "a", Image: "a", Command: []string{"-p${secret:one}", "${secret:two}"},
+	s := appspec.Spec{Name: "a", Image: "a", Command: []string{"-p${secret:one}", "${secret:two}"},
 		SecretArgs: map[string]string{"one": `a"bcd`, "two": "${secret:one}"}, SecretEnv: map[string]string{"one": "x"}}.WithDefaults()
 	if got, want := s.ExpandSecrets(s.Command), []string{`-pa"bcd`, "${secret:one}"}; !slices.Equal(got, want) || s.Validate() != nil {
 		t.Errorf("command = %q, Validate = %v, want %q", got, s.Validate(), want)
@@ -34,23 +36,23 @@ func TestSecretArguments(t *testing.T) {
 
 func TestVariableNamesOfDockerNeedComposeLevel(t *testing.T) {
 	for name, valid := range map[string]bool{"Logging:Level": true, "2FA": true, "a[0]": true, "": false, "a=b": false, "a\n": false} {
-		s := Spec{Name: "a", Image: "a", Env: map[string]string{name: "x"}}.WithDefaults()
-		if level, _ := RequiredLevel(PutService{Spec: s}); (s.Validate() == nil) != valid || valid && level != ComposeLevel {
+		s := appspec.Spec{Name: "a", Image: "a", Env: map[string]string{name: "x"}}.WithDefaults()
+		if level, _ := RequiredLevel(PutService{Spec: s}); (s.Validate() == nil) != valid || valid && level != appspec.ComposeLevel {
 			t.Errorf("%q: Validate = %v at level %d, want valid = %v", name, s.Validate(), level, valid)
 		}
 	}
 }
 
 func TestChangedSecretAffectsOnlyTheCommandThatUsesIt(t *testing.T) {
-	spec := func(changed string) Spec {
-		s := Spec{Name: "acts", Image: "acts:2", Command: []string{"${secret:command}"}, Before: []string{"${secret:before}"},
-			Jobs:       map[string]Job{"backup": {Schedule: "@daily", Command: []string{"${secret:job}"}}},
+	spec := func(changed string) appspec.Spec {
+		s := appspec.Spec{Name: "acts", Image: "acts:2", Command: []string{"${secret:command}"}, Before: []string{"${secret:before}"},
+			Jobs:       map[string]appspec.Job{"backup": {Schedule: "@daily", Command: []string{"${secret:job}"}}},
 			SecretArgs: map[string]string{"command": "old", "before": "old", "job": "old"}}.WithDefaults()
 		s.SecretArgs[changed] = "new"
 		return s
 	}
 	s := twoNodeCluster(t)
-	s = mustApply(t, s, SetLevel{Level: ComposeLevel, Seen: s.Applied})
+	s = mustApply(t, s, SetLevel{Level: appspec.ComposeLevel, Seen: s.Applied})
 	s = mustApply(t, s, PutService{Spec: spec("unused")})
 	first := actsService(t, s).Newest()
 	for name, want := range map[string][2]bool{"command": {true, true}, "before": {false, true}, "job": {false, false}} {

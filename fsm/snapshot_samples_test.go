@@ -1,5 +1,7 @@
 package fsm
 
+import "orch/fsm/appspec"
+
 // level12Snapshots are states that together set every field of level 12, by the name of their fixture.
 func level12Snapshots() map[string]*State {
 	limited := samples()["05-put-service-before-timeout"].(PutService).Spec
@@ -19,7 +21,7 @@ func level12Snapshots() map[string]*State {
 				Task: Task{Build: 2, Attempt: 1, Node: "n1", Phase: Running, Began: 1_700_000_000_000, TimedOut: true}},
 		}},
 		"snapshot-level-18-restarts": {Level: 18, Applied: 9, Nodes: []Node{{ID: "n1", Status: NodeAlive}},
-			Services: []Service{{Name: "web", Spec: Spec{Name: "web"}, Revisions: []Revision{{Number: 1, Build: 1, Spec: Spec{Name: "web"}, Outcome: Good}}}},
+			Services: []Service{{Name: "web", Spec: appspec.Spec{Name: "web"}, Revisions: []Revision{{Number: 1, Build: 1, Spec: appspec.Spec{Name: "web"}, Outcome: Good}}}},
 			Containers: []Container{{Service: "web", Number: 1, Generation: 3, Node: "n1", Port: 8000, Desired: Running, Observed: Running, Build: 1,
 				WasHealthy: true, Restarts: Restarts{Count: 2, At: 5000, Reason: "exit code 1", Series: 2}}}},
 		"snapshot-node-memory":        {Level: 12, Applied: 9, Nodes: []Node{{ID: "n1", Status: NodeAlive, MemoryMiB: 3900}}},
@@ -64,7 +66,7 @@ func level14Snapshot() *State {
 		Backups: []BackupRecord{{
 			Key: "db", Requested: true, CopyFailure: failure, FailedID: 35, FailedOn: "n2", PausedUntil: at,
 			Standby: StandbyCopy{ID: 30, Node: "n2", Epoch: 9, At: at, Bytes: 100, Dump: true, Slot: 1, FreezeMS: 80, Missing: true},
-			Run: StandbyRun{ID: 42, From: "n1", To: "n3", Method: QuiesceStop, Epoch: 9, Slot: 1, At: at, FreezeMS: 80, Phase: StandbyFrozen,
+			Run: StandbyRun{ID: 42, From: "n1", To: "n3", Method: appspec.QuiesceStop, Epoch: 9, Slot: 1, At: at, FreezeMS: 80, Phase: StandbyFrozen,
 				Since: at, Deadline: at + 30_000, Bytes: 100},
 			History: BackupHistory{Newest: StoredBackup{ID: "4f2a9c1e", Copy: 30, At: at}, Failure: failure, PruneFailure: failure, Series: 20},
 			Verification: Verification{Passed: at, Failure: failure, Ended: 33, Requested: true,

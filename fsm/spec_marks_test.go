@@ -1,10 +1,14 @@
 package fsm
 
-import "testing"
+import (
+	"testing"
+
+	"orch/fsm/appspec"
+)
 
 func specMarksSnapshot() *State {
 	spec := privateSpec("shop", "web")
-	revision := Revision{Number: 1, Build: 1, Spec: spec, Marks: SpecMarks{Compose: true, GuessedCheck: true}}
+	revision := Revision{Number: 1, Build: 1, Spec: spec, Marks: appspec.SpecMarks{Compose: true, GuessedCheck: true}}
 	return &State{Level: DeploymentLevel, Applied: 9,
 		Services: []Service{{Name: "web", Spec: spec, Revisions: []Revision{revision}}}}
 }
@@ -17,20 +21,20 @@ func specMarksSamples() map[string]Command {
 func TestMarksFollowTheirSpecAndMakeNoRevision(t *testing.T) {
 	spec, changed := privateSpec("shop", "web"), privateSpec("shop", "web")
 	changed.Timeout++
-	marks, others := SpecMarks{Compose: true, GuessedCheck: true}, SpecMarks{Compose: true}
+	marks, others := appspec.SpecMarks{Compose: true, GuessedCheck: true}, appspec.SpecMarks{Compose: true}
 	marked, unmarked := PutService{Spec: spec, Marks: marks, Fingerprint: "1:a"}, PutService{Spec: spec}
 	for name, tt := range map[string]struct {
 		commands        []Command
 		revision, build uint64
-		want            SpecMarks
+		want            appspec.SpecMarks
 	}{
-		"only marks are added":    {[]Command{unmarked, marked}, 1, 1, SpecMarks{}},
+		"only marks are added":    {[]Command{unmarked, marked}, 1, 1, appspec.SpecMarks{}},
 		"only marks are left out": {[]Command{marked, unmarked}, 1, 1, marks},
 		"added with a change":     {[]Command{PutService{Spec: changed}, marked}, 2, 1, marks},
 		"restart":                 {[]Command{marked, PutService{Spec: spec, Restart: "r"}}, 2, 2, marks},
 		"restart with others":     {[]Command{marked, PutService{Spec: spec, Restart: "r", Marks: others}}, 2, 2, others},
 		"new image without marks": {[]Command{marked, PutService{Spec: spec, Fingerprint: "1:b"}}, 2, 2, marks},
-		"change without marks":    {[]Command{marked, PutService{Spec: changed}}, 2, 1, SpecMarks{}},
+		"change without marks":    {[]Command{marked, PutService{Spec: changed}}, 2, 1, appspec.SpecMarks{}},
 		"rollback": {[]Command{marked, PutService{Spec: changed, Marks: others}, RollBack{Service: "web", Left: 2, To: 1}},
 			3, 1, marks},
 	} {

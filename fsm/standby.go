@@ -3,6 +3,8 @@ package fsm
 import (
 	"fmt"
 	"slices"
+
+	"orch/fsm/appspec"
 )
 
 // StandbyPhase is the progress of a standby copy. Phases only move forward.
@@ -20,9 +22,6 @@ const (
 	// The target has yet to confirm that the copy is on its disk.
 	StandbySyncing StandbyPhase = "syncing"
 )
-
-// StandbyDump is the StandbyRun.Method of a volume with Backup.Dump.
-const StandbyDump = "dump"
 
 // StandbyRun is a standby copy in progress. Volumes that are copied together have the same ID, and
 // differ only in Of, Epoch and Slot.
@@ -50,21 +49,10 @@ type StandbyRun struct {
 	ForCheckpoint bool `json:"for_checkpoint,omitempty" level:"19"`
 }
 
-// Method returns how a consistent copy is made: QuiescePause, QuiesceStop or StandbyDump.
-func (b Backup) Method() string {
-	switch {
-	case len(b.Dump) > 0:
-		return StandbyDump
-	case b.Quiesce == QuiesceStop:
-		return QuiesceStop
-	}
-	return QuiescePause
-}
-
 // BackupKey returns the key of the BackupRecord for a volume's key. They differ only for the
 // replicas of a volume with a dump.
 func (s *State) BackupKey(key string) string {
-	if _, v, ok := s.BackupOwner(key); ok && v.Backup.Method() == StandbyDump {
+	if _, v, ok := s.BackupOwner(key); ok && v.Backup.Method() == appspec.StandbyDump {
 		return v.Name
 	}
 	return key
@@ -105,7 +93,7 @@ func (s *State) StandbySource(key string) (node string, err error) {
 	if !declared {
 		return "", fmt.Errorf("%w: volume %s has no backup: add backup to it in the spec of its service; in a Compose file, under x-orch of the volume or of the directory's mount", ErrVolumeConflict, key)
 	}
-	if v.Backup.Method() == StandbyDump {
+	if v.Backup.Method() == appspec.StandbyDump {
 		return s.dumpSource(sv, key)
 	}
 	return s.FileCopySource(key)
@@ -152,8 +140,9 @@ func (s *State) dumpSource(sv Service, key string) (string, error) {
 // StandbyGroup returns the keys that are copied in one freeze with a key of BackupKeys, sorted and
 // including that one, and their method. If any of them asks for QuiesceStop, that applies to all.
 func (s *State) StandbyGroup(key string) (keys []string, method string) {
-	if _, v, ok := s.BackupOwner(key); ok && v.Backup.Method() == StandbyDump && !s.CopiedOnlyForCheckpoint(key) {
-		return []string{key}, StandbyDump
+	if _, v, ok := s.BackupOwner(key); ok && v.Backup.Method() == appspec.StandbyDump &&
+		!s.CopiedOnlyForCheckpoint(key) {
+		return []string{key}, appspec.StandbyDump
 	}
 	return s.FileCopyGroup(key)
 }
@@ -162,19 +151,19 @@ func (s *State) StandbyGroup(key string) (keys []string, method string) {
 // checkpoint asks for those.
 func (s *State) FileCopyGroup(key string) (keys []string, method string) {
 	r, _ := s.Volume(key)
-	method = QuiescePause
+	method = appspec.QuiescePause
 	for _, member := range s.MoveGroup(r) {
 		if s.CopiedOnlyForCheckpoint(member.Key) {
 			keys = append(keys, member.Key)
 			continue
 		}
 		_, v, ok := s.BackupOwner(member.Key)
-		if !ok || v.Backup.Method() == StandbyDump || member.State == VolumeNew {
+		if !ok || v.Backup.Method() == appspec.StandbyDump || member.State == VolumeNew {
 			continue
 		}
 		keys = append(keys, member.Key)
-		if v.Backup.Method() == QuiesceStop {
-			method = QuiesceStop
+		if v.Backup.Method() == appspec.QuiesceStop {
+			method = appspec.QuiesceStop
 		}
 	}
 	return keys, method
@@ -212,14 +201,14 @@ func checkStandbyRuns(s *State) error {
 }
 
 func (run StandbyRun) stopsContainers() bool {
-	return run.Method == QuiesceStop && run.Phase == StandbyFrozen
+	return run.Method == appspec.QuiesceStop && run.Phase == StandbyFrozen
 }
 
 // FrozenSibling returns a volume that is frozen for another copy and has a user in common with a
 // copy's volumes, or "". Freezing both would take out two replicas of one service.
 func (s *State) FrozenSibling(id uint64) string {
 	usersOf := func(key string) []string {
-		name, _, _ := ParseVolumeKey(key)
+		name, _, _ := appspec.ParseVolumeKey(key)
 		return s.VolumeUsers(name)
 	}
 	var keys, users []string

@@ -7,54 +7,28 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"orch/fsm/appspec"
 )
 
-func TestBackupValidation(t *testing.T) {
-	backup := &Backup{}
-	for want, volumes := range map[string][]Volume{
-		"":                          {{Backup: backup, IfLost: IfLostRestore, RestoreAfter: 20e9}, {Scope: ScopeNode}},
-		"backup.every: expected 10": {{Backup: &Backup{Every: 1e9}}},
-		"backup.keep: expected":     {{Backup: &Backup{Keep: "forever"}}},
-		`"pause" or "stop"`:         {{Backup: &Backup{Quiesce: "freeze"}}},
-		"remove quiesce, or dump":   {{Backup: &Backup{Quiesce: QuiesceStop, Dump: []string{"dump"}}}},
-		"backup.dump: expected":     {{Backup: &Backup{Dump: []string{""}}}},
-		"cannot be backed up":       {{Backup: backup, Scope: ScopeNode}},
-		"needs a standby copy":      {{IfLost: IfLostRestore}},
-		"restored from a dump":      {{IfLost: IfLostRestore, Backup: &Backup{Dump: []string{"dump"}}}},
-		"restore_after: expected":   {{IfLost: IfLostRestore, Backup: backup, RestoreAfter: 19e9}},
-		"applies only to if_lost":   {{Backup: backup, RestoreAfter: 60e9}},
-		"to both or to neither":     {{IfLost: IfLostRestore, Backup: backup}, {Backup: backup}},
-		"the same restore_after":    {{IfLost: IfLostRestore, Backup: backup}, {IfLost: IfLostRestore, Backup: backup, RestoreAfter: 60e9}},
-		"the same quiesce":          {{Backup: backup}, {Backup: &Backup{Quiesce: QuiesceStop}}},
-	} {
-		for i := range volumes {
-			volumes[i].Name = string(rune('a' + i))
-			volumes[i].Target = "/" + volumes[i].Name
-		}
-		err := Spec{Name: "db", Image: "db:1", Volumes: volumes}.WithDefaults().Validate()
-		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
-			t.Errorf("error = %v, want %q", err, want)
-		}
-	}
-}
-
 func TestBackupDeclarationsThatConflict(t *testing.T) {
-	hourly, daily := Volume{Scope: ScopeCluster, Backup: &Backup{}}, Volume{Scope: ScopeCluster, Backup: &Backup{Every: 86400e9}}
-	restored := Volume{Scope: ScopeCluster, Backup: &Backup{}, IfLost: IfLostRestore}
-	withOther := withVolume("b", 1, Volume{Scope: ScopeCluster})
-	withOther.Spec.Volumes = append(withOther.Spec.Volumes, Volume{Name: "other", Target: "/other", Scope: ScopeCluster})
+	hourly, daily := appspec.Volume{Scope: appspec.ScopeCluster, Backup: &appspec.Backup{}}, appspec.Volume{Scope: appspec.ScopeCluster, Backup: &appspec.Backup{Every: 86400e9}}
+	restored := appspec.Volume{Scope: appspec.ScopeCluster, Backup: &appspec.Backup{}, IfLost: appspec.IfLostRestore}
+	withOther := withVolume("b", 1, appspec.Volume{Scope: appspec.ScopeCluster})
+	withOther.Spec.Volumes = append(withOther.Spec.Volumes, appspec.Volume{Name: "other", Target: "/other", Scope: appspec.ScopeCluster})
 	for name, c := range map[string]struct {
 		first, second PutService
 		want          string // empty: accepted
 	}{
-		"the same backup":    {withVolume("a", 1, hourly), withVolume("b", 1, hourly), ""},
-		"declared once":      {withVolume("a", 1, restored), withVolume("b", 1, Volume{Scope: ScopeCluster}), ""},
+		"the same backup": {withVolume("a", 1, hourly), withVolume("b", 1, hourly), ""},
+		"declared once": {withVolume("a", 1, restored),
+			withVolume("b", 1, appspec.Volume{Scope: appspec.ScopeCluster}), ""},
 		"changed":            {withVolume("a", 1, hourly), withVolume("a", 1, daily), ""},
 		"two backups":        {withVolume("a", 1, hourly), withVolume("b", 1, daily), "different backup"},
-		"restore and wait":   {withVolume("a", 1, restored), withVolume("b", 1, Volume{Scope: ScopeCluster, IfLost: IfLostWait}), "different if_lost"},
+		"restore and wait":   {withVolume("a", 1, restored), withVolume("b", 1, appspec.Volume{Scope: appspec.ScopeCluster, IfLost: appspec.IfLostWait}), "different if_lost"},
 		"one of two":         {withVolume("a", 1, restored), withOther, "together with other"},
 		"one of two, turned": {withOther, withVolume("a", 1, restored), "together with other"},
-		"no scope":           {withVolume("a", 3, Volume{}), withVolume("a", 3, Volume{Backup: &Backup{}}), "has no scope"},
+		"no scope":           {withVolume("a", 3, appspec.Volume{}), withVolume("a", 3, appspec.Volume{Backup: &appspec.Backup{}}), "has no scope"},
 	} {
 		err := applyError(mustApply(t, threeNodes(t, BackupLevel), c.first), c.second)
 		if c.want == "" && err != nil || c.want != "" && (!errors.Is(err, ErrVolumeConflict) || !strings.Contains(err.Error(), c.want)) {
@@ -87,7 +61,8 @@ func drawStandbyCommand(t *rapid.T, s *State) Command {
 	}
 	c := drawVolumeCommand(t, s)
 	if put, ok := c.(PutService); ok {
-		backup := oneOf(t, nil, &Backup{}, &Backup{Quiesce: QuiesceStop}, &Backup{Quiesce: QuiesceStop})
+		backup := oneOf(t, nil, &appspec.Backup{}, &appspec.Backup{Quiesce: appspec.QuiesceStop},
+			&appspec.Backup{Quiesce: appspec.QuiesceStop})
 		for i := range put.Spec.Volumes {
 			put.Spec.Volumes[i].Backup = backup
 		}
@@ -124,7 +99,8 @@ func TestStandbyIsReplacedOnlyByAConfirmedCopy(t *testing.T) {
 						}
 					}
 				case ConfirmStandby:
-					if was.Run.Method == QuiesceStop && now.Run.Phase != was.Run.Phase && !s.VolumeIdle(was.Key) {
+					if was.Run.Method == appspec.QuiesceStop && now.Run.Phase != was.Run.Phase &&
+						!s.VolumeIdle(was.Key) {
 						t.Fatalf("%+v was confirmed while containers ran", was.Run)
 					}
 				case DropStandby, RemoveVolume:

@@ -1,5 +1,7 @@
 package fsm
 
+import "orch/fsm/appspec"
+
 // Phase is a container's lifecycle phase. Within a generation, phases only move forward; a relaunch
 // starts a new generation.
 type Phase string
@@ -130,8 +132,8 @@ type State struct {
 
 // Service is a spec together with the service's cluster-wide state.
 type Service struct {
-	Name string `json:"name"`
-	Spec Spec   `json:"spec"`
+	Name string       `json:"name"`
+	Spec appspec.Spec `json:"spec"`
 	// Revisions is its history, oldest first: up to MaxRevisions, plus any that a row still runs.
 	// The last one has Spec.
 	Revisions []Revision `json:"revisions,omitempty"`
@@ -212,8 +214,8 @@ type Revision struct {
 	Number uint64 `json:"number"` // from 1
 	// Build identifies the container configuration, by the number of the first revision that had
 	// it. Revisions of the same build differ only in settings that need no new containers.
-	Build uint64 `json:"build"`
-	Spec  Spec   `json:"spec"`
+	Build uint64       `json:"build"`
+	Spec  appspec.Spec `json:"spec"`
 	// BeforeFrom is the revision that required another run of the before command within this build,
 	// or 0 if the build's first run still applies.
 	BeforeFrom uint64 `json:"before_from,omitempty" level:"12"`
@@ -241,8 +243,8 @@ type Revision struct {
 	FirstResponse    FirstResponse `json:"first_response,omitempty" level:"22"`
 	ResponseWaitFrom int64         `json:"response_wait_from,omitempty" level:"22"`
 	// Trial is set until the revision is good, if it changes the checks.
-	Trial *CheckTrial `json:"trial,omitempty" level:"19"`
-	Marks SpecMarks   `json:"marks,omitzero" level:"19"`
+	Trial *CheckTrial       `json:"trial,omitempty" level:"19"`
+	Marks appspec.SpecMarks `json:"marks,omitzero" level:"19"`
 	// SkipsBefore is set by the rollback of a project and by SetEnv, which never run the before command.
 	SkipsBefore bool `json:"skips_before,omitempty" level:"19"`
 	// TookKeptEnv is set if an apply has changed the variables to those that the project kept. They stay if it fails.
@@ -461,9 +463,6 @@ const (
 	MaxRevisions = 10
 	// MaxReason is the longest reason kept, in bytes: one line of a terminal. See also maxQuotingReason.
 	MaxReason = 200
-	// MaxPort is the highest port a container gets, so that a firewall rule can
-	// name the range 8000-8999.
-	MaxPort = 8999
 	// MaxTurnsPerTake limits the turns issued at once. A node that serves 100,000 req/s takes 5,000
 	// for 50 ms, so a request for many times that is a bug.
 	MaxTurnsPerTake = 1 << 16

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"orch/fsm/appspec"
 )
 
 // replicaPair is a node that replays the whole log, and one that restarts from a snapshot now and then.
@@ -141,24 +143,25 @@ func throughJSON(t *testing.T, s *State) *State {
 	return back
 }
 
-func stateWithSpec(spec Spec) *State { return &State{Services: []Service{{Spec: spec}}} }
+func stateWithSpec(spec appspec.Spec) *State { return &State{Services: []Service{{Spec: spec}}} }
 
 func TestDigestIgnoresWhatSnapshotsLose(t *testing.T) {
-	var local Spec
+	var local appspec.Spec
 	editEachField(reflect.ValueOf(&local.Source).Elem(), "", func(string) {})
 	for name, s := range map[string]*State{
 		"an empty list":             {Nodes: []Node{}},
 		"an empty list in a struct": {PublicAPI: PublicAPI{Hosts: []string{}}},
-		"an empty map":              stateWithSpec(Spec{Env: map[string]string{}}),
+		"an empty map":              stateWithSpec(appspec.Spec{Env: map[string]string{}}),
 		"invalid UTF-8":             {ClusterID: "a\xe2\x82"},
-		"a negative zero":           stateWithSpec(Spec{Resources: Resources{CPUs: math.Copysign(0, -1)}}),
-		"the source of a spec":      stateWithSpec(local),
+		"a negative zero": stateWithSpec(appspec.Spec{Resources: appspec.Resources{CPUs: math.Copysign(0,
+			-1)}}),
+		"the source of a spec": stateWithSpec(local),
 	} {
 		if s.Digest() != throughJSON(t, s).Digest() {
 			t.Errorf("a state with %s has another digest after a snapshot", name)
 		}
 	}
-	if stateWithSpec(Spec{}).Digest() == stateWithSpec(Spec{Uncounted: []string{}}).Digest() {
+	if stateWithSpec(appspec.Spec{}).Digest() == stateWithSpec(appspec.Spec{Uncounted: []string{}}).Digest() {
 		t.Error("'uncounted: []' has the digest of the default paths")
 	}
 }

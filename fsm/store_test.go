@@ -9,6 +9,8 @@ import (
 	"io"
 	"sync"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 func applyToStore(t *testing.T, s *Store, index uint64, c Command) any {
@@ -26,7 +28,7 @@ func TestStoreNotifiesOnChangesOnly(t *testing.T) {
 	defer end()
 	addr := Node{ID: "n1", RaftAddr: "r", APIAddr: "a"}
 	applyToStore(t, s, 1, PutNode{Node: addr})
-	applyToStore(t, s, 2, PutService{Spec: Spec{Name: "acts", Image: "acts"}.WithDefaults()})
+	applyToStore(t, s, 2, PutService{Spec: appspec.Spec{Name: "acts", Image: "acts"}.WithDefaults()})
 	<-changed
 	if got := applyToStore(t, s, 3, TakeTurns{Service: "acts", Node: "n1", Epoch: 1, Seq: 1, Count: 3}); got != uint64(0) {
 		t.Errorf("turns: %v", got)

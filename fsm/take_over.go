@@ -1,6 +1,10 @@
 package fsm
 
-import "fmt"
+import (
+	"fmt"
+
+	"orch/fsm/appspec"
+)
 
 // TakeOver marks the data that 'orchctl apply --take-over' has imported from Docker Compose. It ends with the
 // volume's epoch.
@@ -18,7 +22,7 @@ func (t TakeOver) IsUnfinished() bool { return t.Project != "" && !t.Mounted }
 
 // Validate accepts the zero value, and a take-over for a valid project name.
 func (t TakeOver) Validate() error {
-	if t != (TakeOver{}) && !ValidProjectName(t.Project) {
+	if t != (TakeOver{}) && !appspec.ValidProjectName(t.Project) {
 		return fmt.Errorf("%w: take_over=%q: expected the name of a project", ErrOutOfRange, truncate(t.Project))
 	}
 	return nil

@@ -3,8 +3,6 @@ package fsm
 import (
 	"fmt"
 	"slices"
-	"strings"
-	"time"
 )
 
 // Task is a run of a service's before command, which must succeed before the newest build is rolled
@@ -47,20 +45,4 @@ func (sv Service) NeedsBeforeTask() bool {
 	})
 	return len(sv.Spec.Before) > 0 && !ran && !newest.SkipsBefore &&
 		!(sv.Task.Build == newest.TaskID() && sv.Task.Good)
-}
-
-// checkCommand validates a command that runs in a container of its own.
-func checkCommand(check func(ok bool, key string, value any, want string), key string, command []string) {
-	for i, arg := range command {
-		check(!strings.Contains(arg, "\x00") && (i > 0 || arg != ""), fmt.Sprintf("%s[%d]", key, i), fmt.Sprintf("%q", arg),
-			"a program and its arguments as list items")
-	}
-}
-
-// checkBefore validates the before command of a spec.
-func (s Spec) checkBefore(check func(ok bool, key string, value any, want string)) {
-	checkCommand(check, "before", s.Before)
-	limit := time.Duration(s.BeforeTimeout)
-	check(limit == 0 || limit >= time.Second, "before_timeout", FormatDuration(limit), "at least 1s; omit it for no limit")
-	check(limit == 0 || len(s.Before) > 0, "before_timeout", "", "requires a before command: add one, or remove before_timeout")
 }

@@ -131,7 +131,7 @@ func (s *State) withBeforeFrom(sv Service, r Revision) Revision {
 	last := sv.Newest()
 	switch {
 	case s.AtLevel() < TaskLevel || r.Build != last.Build:
-	case !slices.Equal(last.Spec.Before, r.Spec.Before), !maps.Equal(last.Spec.secretsOf(last.Spec.Before), r.Spec.secretsOf(r.Spec.Before)),
+	case !slices.Equal(last.Spec.Before, r.Spec.Before), !maps.Equal(last.Spec.SecretsOf(last.Spec.Before), r.Spec.SecretsOf(r.Spec.Before)),
 		sv.NeedsBeforeTask() && sv.Task.Build == last.TaskID() && sv.Task.Failed():
 		r.BeforeFrom = r.Number
 	default:

@@ -2,15 +2,16 @@ package fsm
 
 import (
 	"errors"
-	"strings"
 	"testing"
 	"time"
+
+	"orch/fsm/appspec"
 )
 
 // servingShop has one container of the good revision 1, whose before command has run.
-func servingShop(t *testing.T, level int) (*State, Spec) {
+func servingShop(t *testing.T, level int) (*State, appspec.Spec) {
 	t.Helper()
-	spec := Spec{Name: "shop", Image: "shop:1", Before: []string{"migrate"}, Private: true}.WithDefaults()
+	spec := appspec.Spec{Name: "shop", Image: "shop:1", Before: []string{"migrate"}, Private: true}.WithDefaults()
 	s := twoNodeCluster(t)
 	for _, c := range []Command{
 		SetLevel{Level: level, Seen: 1 << 20}, PutService{Spec: spec},
@@ -52,7 +53,7 @@ func TestNextBeforeWaitsForTheSupersededOne(t *testing.T) {
 	for _, n := range s.Nodes {
 		s = mustApply(t, s, ReportVolumes{Node: n.ID, Seen: s.Applied})
 	}
-	spec.Image, spec.Volumes = "shop:2", []Volume{{Name: "data", Target: "/data", Scope: ScopeCluster}}
+	spec.Image, spec.Volumes = "shop:2", []appspec.Volume{{Name: "data", Target: "/data", Scope: appspec.ScopeCluster}}
 	s = mustApply(t, mustApply(t, s, PutService{Spec: spec}), BeginTask{Service: "shop", Build: 2, Node: "n1"})
 	spec.Image, spec.Volumes = "shop:3", nil
 	for range 2 * MaxRevisions {
@@ -69,7 +70,7 @@ func TestNextBeforeWaitsForTheSupersededOne(t *testing.T) {
 
 func TestDeletedServiceStaysUntilItsBeforeHasEnded(t *testing.T) {
 	s := mustApply(t, twoNodeCluster(t), SetLevel{Level: TaskLevel, Seen: 1 << 20})
-	s = mustApply(t, s, PutService{Spec: Spec{Name: "shop", Image: "shop:1", Before: []string{"migrate"}, Private: true}.WithDefaults()})
+	s = mustApply(t, s, PutService{Spec: appspec.Spec{Name: "shop", Image: "shop:1", Before: []string{"migrate"}, Private: true}.WithDefaults()})
 	s = mustApply(t, mustApply(t, s, BeginTask{Service: "shop", Build: 1, Node: "n1"}), RemoveService{Name: "shop"})
 	if !shopOf(s).Removing {
 		t.Fatal("the service is gone while its before command runs")
@@ -90,7 +91,7 @@ func TestTimedOutBeforeStaysFailedUntilTheNextRevision(t *testing.T) {
 		t.Errorf("task = %+v, want it failed as too slow", task)
 	}
 	wantStale(t, s, BeginTask{Service: "shop", Build: 2, Attempt: 1, Node: "n1"})
-	spec.BeforeTimeout = Duration(time.Hour)
+	spec.BeforeTimeout = appspec.Duration(time.Hour)
 	mustApply(t, mustApply(t, s, PutService{Spec: spec}), BeginTask{Service: "shop", Build: 3, Node: "n1"})
 }
 
@@ -106,14 +107,5 @@ func TestContainersKeepTheOldBuildWhileBeforeIsPending(t *testing.T) {
 	s = mustApply(t, s, Place{Service: "shop", Number: 2, Node: "n1", Port: 8501})
 	if rows := s.Rows("shop"); len(rows) != 2 || rows[0].Generation != 2 || rows[0].Image != "shop:1" || rows[1].Image != "shop:1" {
 		t.Errorf("containers = %+v, want a renewed and a new one of shop:1", rows)
-	}
-}
-
-func TestBeforeTimeoutIsValidated(t *testing.T) {
-	for _, spec := range []Spec{{BeforeTimeout: Duration(time.Minute)}, {Before: []string{"migrate"}, BeforeTimeout: Duration(-time.Second)}} {
-		spec.Name, spec.Image = "shop", "shop:1"
-		if err := spec.WithDefaults().Validate(); err == nil || !strings.Contains(err.Error(), "before_timeout") {
-			t.Errorf("before %q, timeout %v: error = %v, want one about before_timeout", spec.Before, spec.BeforeTimeout, err)
-		}
 	}
 }

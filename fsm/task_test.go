@@ -3,12 +3,14 @@ package fsm
 import (
 	"errors"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 // A task has one attempt at a time, on one node, and blocks its build until it succeeds.
 func TestBeforeTaskBlocksBuildUntilItSucceeds(t *testing.T) {
 	s := mustApply(t, twoNodeCluster(t), SetLevel{Level: NewestLevel, Seen: 1 << 20})
-	spec := Spec{Name: "shop", Image: "shop:1", Before: []string{"migrate"}, Private: true}.WithDefaults()
+	spec := appspec.Spec{Name: "shop", Image: "shop:1", Before: []string{"migrate"}, Private: true}.WithDefaults()
 	s = mustApply(t, s, PutService{Spec: spec})
 	wantPending := func(want bool) {
 		t.Helper()

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"orch/fsm/appspec"
 )
 
 // drawHealthCommand draws one of the row commands that need ResilienceLevel.
@@ -90,7 +92,8 @@ func TestUnhealthyCommandsNeedACurrentRunningRow(t *testing.T) {
 }
 
 func TestUnhealthyRestartDrainsAndKeepsBuildAndNode(t *testing.T) {
-	s := mustApply(t, clusterWithUnhealthyRow(t), PutService{Spec: Spec{Name: "acts", Image: "acts:2"}.WithDefaults()})
+	s := mustApply(t, clusterWithUnhealthyRow(t),
+		PutService{Spec: appspec.Spec{Name: "acts", Image: "acts:2"}.WithDefaults()})
 	old := actsRow(t, s, 1)
 	deadline := s.Stamp + 5000
 
@@ -124,7 +127,7 @@ func TestUnhealthyRestartDrainsAndKeepsBuildAndNode(t *testing.T) {
 func TestRenewalUpdatesARecoveringRow(t *testing.T) {
 	s := clusterWithUnhealthyRow(t)
 	s = stopFirstRow(t, mustApply(t, s, RestartUnhealthy{Row: actsRow(t, s, 1).Row()}))
-	s = mustApply(t, s, PutService{Spec: Spec{Name: "acts", Image: "acts:2"}.WithDefaults()})
+	s = mustApply(t, s, PutService{Spec: appspec.Spec{Name: "acts", Image: "acts:2"}.WithDefaults()})
 	sv, _ := s.Service("acts")
 
 	s = stopFirstRow(t, mustApply(t, s, Renew{Row: actsRow(t, s, 1).Row(), Node: "n2", Build: sv.Newest().Build}))
@@ -144,7 +147,8 @@ func TestUnhealthyRestartEndsWithAStoppedService(t *testing.T) {
 }
 
 func TestReachOnlyGrowsAndBelongsToOneBuild(t *testing.T) {
-	s := mustApply(t, clusterWithUnhealthyRow(t), PutService{Spec: Spec{Name: "acts", Image: "acts:2"}.WithDefaults()})
+	s := mustApply(t, clusterWithUnhealthyRow(t),
+		PutService{Spec: appspec.Spec{Name: "acts", Image: "acts:2"}.WithDefaults()})
 
 	for _, c := range []struct{ seen, want Reach }{
 		{ReachPort, ReachPort},

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"strings"
 	"time"
+
+	"orch/fsm/appspec"
 )
 
 // Usage is an amount of each resource that projects share.
@@ -59,7 +61,7 @@ func encodedSize(v any) int {
 
 // measureService reserves room as if every revision were the largest, because rollbacks can bring that about and are
 // never refused. They keep the variables of SetEnv, so those are measured apart.
-func measureService(newest Spec, revisions []Revision) ServiceSize {
+func measureService(newest appspec.Spec, revisions []Revision) ServiceSize {
 	var largest, variables, records int
 	for _, r := range revisions {
 		spec := r.Spec
@@ -69,7 +71,7 @@ func measureService(newest Spec, revisions []Revision) ServiceSize {
 		room := seconds*bucketRoom + len(spec.Jobs)*recordRoom
 		for _, v := range spec.Volumes {
 			room += volumeRoom
-			if v.Scope == ScopeReplica {
+			if v.Scope == appspec.ScopeReplica {
 				room += (spec.Scale.Max - 1) * volumeRoom
 			}
 		}
@@ -89,7 +91,7 @@ func (d *draft) updateSize(s *Service) {
 func (sv *Service) networkUsage(desired int) Usage {
 	u := Usage{Addresses: 1 + len(sv.ReplicaAddresses), Ports: max(sv.Spec.Scale.Min, sv.Manual)}
 	u.Containers = max(u.Ports, desired)
-	if sv.Spec.HasScope(ScopeReplica) {
+	if sv.Spec.HasScope(appspec.ScopeReplica) {
 		u.Addresses = max(u.Addresses, 1+u.Containers)
 	}
 	return u
@@ -100,7 +102,7 @@ func (s *State) accounts(project string) []string {
 	if p, _ := s.Project(project); p.Preview.Rehearsal { // previews must not be able to block it
 		return []string{project, p.Preview.Parent}
 	} else if p.IsPreview() {
-		return []string{project, PreviewsPrefix + p.Preview.Parent, p.Preview.Parent}
+		return []string{project, appspec.PreviewsPrefix + p.Preview.Parent, p.Preview.Parent}
 	}
 	return []string{project}
 }
@@ -184,7 +186,7 @@ const defaultMaxShare = 25
 // Share returns the most that scoped users may take for a key of Usages.Projects. A preview has that of all previews,
 // and a rehearsal that of its parent.
 func (s *State) Share(account string) Usage {
-	parent, isPreviews := strings.CutPrefix(account, PreviewsPrefix)
+	parent, isPreviews := strings.CutPrefix(account, appspec.PreviewsPrefix)
 	p, _ := s.Project(parent)
 	if p.IsPreview() {
 		return s.Share(s.accounts(parent)[1])

@@ -9,12 +9,14 @@ import (
 	"strings"
 
 	"github.com/docker/go-units"
+
+	"orch/fsm/appspec"
 )
 
 // ErrLimit means that a change needs more of a shared resource than the cluster has, or than a project's share.
 var ErrLimit = errors.New("limit reached")
 
-const containerPorts = MaxPort - minPort + 1
+const containerPorts = appspec.MaxPort - appspec.MinPort + 1
 
 // clusterLimits leaves 96 MiB of MaxSnapshot to the lists that have a limit of their own, such as certificates.
 // Containers can exceed the ports because load must not get a deployment refused. Their limit only keeps a project
@@ -121,13 +123,13 @@ func checkGrowth(before, after *State, c Command) error {
 
 func (r resource) shareAdvice(account string) string {
 	return fmt.Sprintf("remove %s; an admin can raise the limit with 'orchctl project set %s --max-share PERCENT'", r.remove,
-		strings.TrimPrefix(account, PreviewsPrefix))
+		strings.TrimPrefix(account, appspec.PreviewsPrefix))
 }
 
 // clusterAdvice names the three projects that use most of a resource, among those that a scope may see.
 func (s *State) clusterAdvice(u Usages, r resource, scope UserScope) string {
 	projects := filter(sortedKeys(u.Projects), func(name string) bool {
-		isListedTwice := s.IsPreview(name) || strings.HasPrefix(name, PreviewsPrefix)
+		isListedTwice := s.IsPreview(name) || strings.HasPrefix(name, appspec.PreviewsPrefix)
 		return !isListedTwice && r.of(u.Projects[name]) > 0 && (scope == "" || scope.Has(name))
 	})
 	slices.SortStableFunc(projects, func(a, b string) int { return r.of(u.Projects[b]) - r.of(u.Projects[a]) })
@@ -144,7 +146,7 @@ func (s *State) clusterAdvice(u Usages, r resource, scope UserScope) string {
 
 // hasScopedUser reports whether any scoped user can deploy to a key of Usages.Projects.
 func (s *State) hasScopedUser(account string) bool {
-	parent, isPreviews := strings.CutPrefix(account, PreviewsPrefix)
+	parent, isPreviews := strings.CutPrefix(account, appspec.PreviewsPrefix)
 	return slices.ContainsFunc(s.Trust.People, func(user User) bool {
 		if !user.Role.Includes(RoleDeploy) {
 			return false
@@ -169,7 +171,7 @@ func (s *State) ScaleLimiter() func(sv Service, desired int) int {
 		}
 
 		limitAddresses := func(used, limit Usage) {
-			if sv.Spec.HasScope(ScopeReplica) {
+			if sv.Spec.HasScope(appspec.ScopeReplica) {
 				desired = min(desired, has.Addresses-1+max(0, limit.Addresses-used.Addresses))
 			}
 		}

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"orch/fsm/appspec"
 )
 
 // sharedCluster has the isolated projects prod and stage. The user ci is scoped to stage, and pr to prod's previews.
@@ -15,7 +17,7 @@ func sharedCluster(t *testing.T, level int) *State {
 	return applyAll(t, &State{}, InitCluster{ClusterID: "c1", Level: level},
 		PutProject{Name: "prod", Isolated: true, Settings: previews}, PutProject{Name: "stage", Isolated: true},
 		Grant{Person: User{Name: "ci", Role: RoleDeploy, Key: "a", Projects: "stage"}},
-		Grant{Person: User{Name: "pr", Role: RoleDeploy, Key: "b", Projects: PreviewsPrefix + "prod"}},
+		Grant{Person: User{Name: "pr", Role: RoleDeploy, Key: "b", Projects: appspec.PreviewsPrefix + "prod"}},
 		PutPreview{Parent: "prod", Name: "a", Expires: 5}, PutPreview{Parent: "prod", Name: "b", Expires: 5})
 }
 
@@ -28,7 +30,7 @@ func putScaled(by, project, name string, count int) PutService {
 func putReplicas(by, project, name string, count int) PutService {
 	c := putScaled(by, project, name, count)
 	volume := SeparatedName(project, name, 0)
-	c.Spec.Volumes = []Volume{{Name: volume, Target: "/data", Scope: ScopeReplica}}
+	c.Spec.Volumes = []appspec.Volume{{Name: volume, Target: "/data", Scope: appspec.ScopeReplica}}
 	c.Spec.Separated.Volumes = map[string]string{name: volume}
 	return c
 }
@@ -200,7 +202,8 @@ func TestSnapshotStaysWithinTheReservedRoom(t *testing.T) {
 	for n := 0; err == nil; n++ {
 		name := fmt.Sprint("s", n)
 		large := putSized("ci", "stage", name, 60_000)
-		large.Spec.Scale.Window, large.Spec.Scale.Cooldown = Duration(10*time.Minute), Duration(30*time.Minute)
+		large.Spec.Scale.Window, large.Spec.Scale.Cooldown = appspec.Duration(10*time.Minute),
+			appspec.Duration(30*time.Minute)
 		env := ServiceEnv{Service: large.Spec.Name, Base: 2,
 			Values: map[string]string{"B": strings.Repeat("x", 20_000)}}
 		for _, c := range []Command{large, putSized("ci", "stage", name, 1),
@@ -269,9 +272,9 @@ func TestShareCountsWhatARollbackCanReturnTo(t *testing.T) {
 
 func TestPreviewsCannotBlockARehearsal(t *testing.T) {
 	s := mustApply(t, sharedCluster(t, NewestLevel), PutPreview{Parent: "prod", Name: "r", Expires: 5, Rehearsal: true})
-	s.Services = []Service{{Name: "prod-r-web", Spec: Spec{Project: "prod-r"}}}
+	s.Services = []Service{{Name: "prod-r-web", Spec: appspec.Spec{Project: "prod-r"}}}
 	used := s.Usages().Projects
-	if used["prod"].Addresses != 1 || used[PreviewsPrefix+"prod"].Addresses != 0 ||
+	if used["prod"].Addresses != 1 || used[appspec.PreviewsPrefix+"prod"].Addresses != 0 ||
 		s.Share("prod-r") != s.Share("prod") {
 		t.Errorf("usages = %+v with the share %+v, want only those of the parent", used, s.Share("prod-r"))
 	}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"orch/fsm/appspec"
 )
 
 // UserScope lists the only projects that a user may see and change. Empty means the whole cluster.
@@ -25,7 +27,7 @@ func (u UserScope) Has(project string) bool { return slices.Contains(u.Projects(
 
 // HasPreviewsOf reports whether the scope covers the previews of a project.
 func (u UserScope) HasPreviewsOf(parent string) bool {
-	return u.Has(parent) || u.Has(PreviewsPrefix+parent)
+	return u.Has(parent) || u.Has(appspec.PreviewsPrefix+parent)
 }
 
 // Covers reports whether a project is listed, or its record makes it a preview that the scope covers.
@@ -35,7 +37,7 @@ func (u UserScope) Covers(v *State, project string) bool {
 	} else if p.IsPreview() {
 		return u.HasPreviewsOf(p.Preview.Parent)
 	}
-	return u.Has(project) && !strings.HasPrefix(project, PreviewsPrefix)
+	return u.Has(project) && !strings.HasPrefix(project, appspec.PreviewsPrefix)
 }
 
 // String returns "project a", "projects a, b" or "the previews of project a".
@@ -43,7 +45,7 @@ func (u UserScope) String() string {
 	if projects := u.Projects(); len(projects) > 1 {
 		return "projects " + strings.Join(projects, ", ")
 	}
-	if parent, ok := strings.CutPrefix(string(u), PreviewsPrefix); ok {
+	if parent, ok := strings.CutPrefix(string(u), appspec.PreviewsPrefix); ok {
 		return "the previews of project " + parent
 	}
 	return "project " + string(u)
@@ -52,7 +54,7 @@ func (u UserScope) String() string {
 // GrantFlags returns the flags of 'orchctl grant' for this scope, each after a space.
 func (u UserScope) GrantFlags() (flags string) {
 	for _, entry := range u.Projects() {
-		if parent, ok := strings.CutPrefix(entry, PreviewsPrefix); ok {
+		if parent, ok := strings.CutPrefix(entry, appspec.PreviewsPrefix); ok {
 			flags += " --previews-of " + parent
 		} else {
 			flags += " --project " + entry
@@ -71,8 +73,9 @@ func (u *UserScope) UnmarshalJSON(data []byte) error {
 		return err
 	}
 	for _, name := range projects {
-		if !ValidProjectName(strings.TrimPrefix(name, PreviewsPrefix)) { // an empty name would mean the whole cluster
-			return fmt.Errorf("invalid project %.80q: expected %s", name, expectedOfProject(name))
+		// An empty name would mean the whole cluster.
+		if !appspec.ValidProjectName(strings.TrimPrefix(name, appspec.PreviewsPrefix)) {
+			return fmt.Errorf("invalid project %.80q: expected %s", name, appspec.ExpectedOfProject(name))
 		}
 	}
 	*u = NewUserScope(projects...)
@@ -86,7 +89,7 @@ func (s *State) checkGrantScope(user User) error {
 			ErrProjectConflict, user.Name, old.Projects)
 	}
 	for _, entry := range user.Projects.Projects() {
-		name, onlyPreviews := strings.CutPrefix(entry, PreviewsPrefix)
+		name, onlyPreviews := strings.CutPrefix(entry, appspec.PreviewsPrefix)
 		switch p, ok := s.Project(name); {
 		case !ok:
 			return fmt.Errorf("%w: %q: create it with 'orchctl project create %[2]s'", ErrNoSuchProject, name)

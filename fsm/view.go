@@ -2,8 +2,11 @@ package fsm
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"sort"
+
+	"orch/fsm/appspec"
 )
 
 // The methods below read one immutable version of the state. They return copies, so callers cannot
@@ -141,7 +144,7 @@ func (sv Service) BuildWasGood(build uint64) bool {
 func (sv Service) RollbackTarget() (Revision, bool) {
 	for i := len(sv.Revisions) - 2; i >= 0 && !sv.Revisions[i+1].DataRestored; i-- {
 		r := sv.Revisions[i]
-		differs := r.Build != sv.Newest().Build || !SameSpec(r.Spec, sv.Spec)
+		differs := r.Build != sv.Newest().Build || !appspec.SameSpec(r.Spec, sv.Spec)
 		if r.Outcome == Good && differs && !differsOnlyInEnvSet(r, sv.Newest()) {
 			return r, true
 		}
@@ -160,22 +163,22 @@ func (sv Service) RevisionOf(row Container) Revision {
 }
 
 // SpecOf returns the spec that a row runs, with the checks that are in force there.
-func (sv Service) SpecOf(row Container) Spec { return sv.RevisionOf(row).specInForce(row) }
+func (sv Service) SpecOf(row Container) appspec.Spec { return sv.RevisionOf(row).specInForce(row) }
 
 // RequiredVolume returns a volume without whose data the spec's containers must not start, whether
 // on another node after a failure or as a stand-in. If a service's only container started empty,
 // its writes could not be merged with the old data.
-func (s *State) RequiredVolume(spec Spec) (volume string, waits bool) {
+func (s *State) RequiredVolume(spec appspec.Spec) (volume string, waits bool) {
 	if volume, single := s.SingleWriter(spec); single {
 		return volume, true
 	}
 	for _, x := range spec.Volumes {
 		switch s.ScopeOf(x) {
-		case ScopeReplica:
+		case appspec.ScopeReplica:
 			return x.Name, true
 		case "":
 			waitsByDefault := x.IfLost == "" && spec.Scale.Max == 1 && s.AtLevel() >= 4
-			if x.IfLost == IfLostWait || x.restores() || waitsByDefault {
+			if x.IfLost == appspec.IfLostWait || x.Restores() || waitsByDefault {
 				return x.Name, true
 			}
 		}
@@ -270,3 +273,5 @@ func (s *State) nodesOf(service string) (nodes []string) {
 	}
 	return nodes
 }
+
+func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }

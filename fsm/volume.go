@@ -4,27 +4,14 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 	"sort"
-	"strconv"
 	"strings"
+
+	"orch/fsm/appspec"
 )
 
 // VolumeLevel is the level from which the state records where volumes are.
 const VolumeLevel = 11
-
-// The values of Volume.Scope.
-const (
-	ScopeCluster = "cluster" // one directory in the cluster; all its users run on its node
-	ScopeReplica = "replica" // one directory for each container number
-	ScopeNode    = "node"    // one directory on each node, for data that may be lost
-)
-
-// StopFirst in Rollout.Order stops each container before its replacement starts.
-const StopFirst = "stop-first"
-
-// StartFirst in Rollout.Order treats a service as a server, even if it has never listened.
-const StartFirst = "start-first"
 
 // Errors of volume commands.
 var (
@@ -113,36 +100,6 @@ type VolumeDirectory struct {
 	Remove uint64 `json:"remove,omitempty"`
 }
 
-// SpecSource holds facts about a spec's file that only the client knows, because parsing fills in
-// the defaults. It is never stored.
-type SpecSource struct {
-	DefaultScale bool // the file sets neither scale.max nor a scale.min above 1
-	Compose      bool // it is a Docker Compose file
-	// DefaultTarget is set if the file has a range of replicas, but no target for autoscaling.
-	DefaultTarget bool
-	// DataFrom is the user's choice for PutService.DataFrom.
-	DataFrom string
-	// DefaultBackup is the backup of the volumes that the client adds under generated names.
-	DefaultBackup *Backup
-	Marks         SpecMarks // for PutService.Marks
-}
-
-// VolumeKey returns NAME for replica 0, which stands for the whole volume, and otherwise
-// NAME.REPLICA.
-func VolumeKey(name string, replica int) string {
-	if replica == 0 {
-		return name
-	}
-	return name + "." + strconv.Itoa(replica)
-}
-
-// ParseVolumeKey reverses VolumeKey. A key that it accepts is safe as a file name.
-func ParseVolumeKey(key string) (name string, replica int, ok bool) {
-	name, number, _ := strings.Cut(key, ".")
-	replica, _ = strconv.Atoi(number)
-	return name, replica, ValidName(name) && replica >= 0 && VolumeKey(name, replica) == key
-}
-
 // Name returns the volume's name as specs write it.
 func (r VolumeRecord) Name() string {
 	name, _, _ := strings.Cut(r.Key, ".")
@@ -152,57 +109,9 @@ func (r VolumeRecord) Name() string {
 // Scope returns ScopeCluster or ScopeReplica.
 func (r VolumeRecord) Scope() string {
 	if r.Key != r.Name() {
-		return ScopeReplica
+		return appspec.ScopeReplica
 	}
-	return ScopeCluster
-}
-
-// Key returns the key of the directory that the container with that number mounts. Containers
-// without a number, such as the one for the before command, mount the first replica.
-func (v Volume) Key(number int) string {
-	if v.Scope == ScopeReplica {
-		return VolumeKey(v.Name, max(number, 1))
-	}
-	return v.Name
-}
-
-// HasScope reports whether the spec declares a volume with that scope.
-func (s Spec) HasScope(scope string) bool {
-	return slices.ContainsFunc(s.Volumes, func(v Volume) bool { return v.Scope == scope })
-}
-
-// Volume returns the spec's volume of that name.
-func (s Spec) Volume(name string) (Volume, bool) {
-	i := slices.IndexFunc(s.Volumes, func(v Volume) bool { return v.Name == name })
-	if i < 0 {
-		return Volume{}, false
-	}
-	return s.Volumes[i], true
-}
-
-// checkVolumes validates the volumes of a spec.
-func (s Spec) checkVolumes(check func(ok bool, key string, value any, want string)) {
-	for i, v := range s.Volumes {
-		key, scope := fmt.Sprintf("volumes[%d]", i), fmt.Sprintf("%q", v.Scope)
-		check(ValidName(v.Name), key+".name", fmt.Sprintf("%q", v.Name), "a name such as acts-data")
-		check(strings.HasPrefix(v.Target, "/") && len(v.Target) > 1 && !strings.Contains(v.Target, ".."), key+".target",
-			fmt.Sprintf("%q", v.Target), "an absolute path such as /data")
-		check(slices.Contains([]string{"", IfLostWait, IfLostBegin, IfLostRestore}, v.IfLost), key+".if_lost", fmt.Sprintf("%q", v.IfLost),
-			`"wait", "begin" or "restore"`)
-		check(slices.Contains([]string{"", ScopeCluster, ScopeReplica, ScopeNode}, v.Scope), key+".scope", scope,
-			`"cluster", "replica" or "node"`)
-		check(v.IfLost != IfLostBegin || v.Scope != ScopeCluster, key+".if_lost", "",
-			fmt.Sprintf("a volume of scope %s never starts empty: remove if_lost, or use scope: node", v.Scope))
-		check(v.IfLost != IfLostWait || v.Scope != ScopeNode, key+".if_lost", "",
-			"containers do not wait for a volume of scope node: remove if_lost, or use scope: cluster")
-
-		first, _ := s.Volume(v.Name)
-		check(first.Scope == v.Scope, key+".scope", "", fmt.Sprintf("volume %s is listed twice: give both the same scope", v.Name))
-	}
-
-	s.checkBackups(check)
-	check(slices.Contains([]string{"", StopFirst, StartFirst}, s.Rollout.Order), "rollout.order",
-		fmt.Sprintf("%q", s.Rollout.Order), `"stop-first" or "start-first"; omit it to let orch decide`)
+	return appspec.ScopeCluster
 }
 
 func findVolume(s []VolumeRecord, key string) (int, bool) {

@@ -1,21 +1,25 @@
 package fsm
 
-import "time"
+import (
+	"time"
+
+	"orch/fsm/appspec"
+)
 
 // VolumeLease is the promise of a volume's owner to stop its users when it has been out of contact
 // with the leader for half of Delay. The spec alone proves nothing, because an owner that is cut off
 // does not learn of changes.
 type VolumeLease struct {
-	Epoch uint64   `json:"epoch"`
-	Delay Duration `json:"delay"`
+	Epoch uint64           `json:"epoch"`
+	Delay appspec.Duration `json:"delay"`
 }
 
 // WantedLease returns the longest RestoreDelay with which a service declares a volume as
 // IfLostRestore, or 0 if none does.
 func (s *State) WantedLease(key string) (delay time.Duration) {
-	name, _, _ := ParseVolumeKey(key)
+	name, _, _ := appspec.ParseVolumeKey(key)
 	for _, sv := range s.Services {
-		if v, ok := sv.Spec.Volume(name); ok && v.IfLost == IfLostRestore {
+		if v, ok := sv.Spec.Volume(name); ok && v.IfLost == appspec.IfLostRestore {
 			delay = max(delay, v.RestoreDelay())
 		}
 	}

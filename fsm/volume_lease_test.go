@@ -4,20 +4,22 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	"orch/fsm/appspec"
 )
 
 func TestRestoreWaitsForTheConfirmedLease(t *testing.T) {
 	declare := func(s *State, delay time.Duration) *State {
-		v := Volume{Scope: ScopeCluster, Backup: &Backup{}}
+		v := appspec.Volume{Scope: appspec.ScopeCluster, Backup: &appspec.Backup{}}
 		if delay > 0 {
-			v.IfLost, v.RestoreAfter = IfLostRestore, Duration(delay)
+			v.IfLost, v.RestoreAfter = appspec.IfLostRestore, appspec.Duration(delay)
 		}
 		return mustApply(t, s, withVolume("db", 1, v))
 	}
 	s := runOn(t, declare(threeNodes(t, BackupLevel), 0), "db", "n1")
 	record, _ := s.Volume("data")
 	confirm := func(delay time.Duration) ConfirmLease {
-		return ConfirmLease{Key: "data", Node: "n1", Epoch: record.Epoch, Delay: Duration(delay)}
+		return ConfirmLease{Key: "data", Node: "n1", Epoch: record.Epoch, Delay: appspec.Duration(delay)}
 	}
 	want := func(when string, want time.Duration) {
 		t.Helper()

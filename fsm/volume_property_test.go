@@ -3,22 +3,24 @@ package fsm
 import (
 	"bytes"
 	"fmt"
-	"slices"
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"orch/fsm/appspec"
 )
 
 var testVolumeKeys = []string{"a", "a", "b", "c.1", "c.2"}
 
-func drawVolumeSpec(t *rapid.T, name string) Spec {
-	s := Spec{Name: name, Image: oneOf(t, "a:1", "a:2"), Private: true, Scale: Scale{Max: oneOf(t, 1, 1, 3)}}
+func drawVolumeSpec(t *rapid.T, name string) appspec.Spec {
+	s := appspec.Spec{Name: name, Image: oneOf(t, "a:1", "a:2"), Private: true,
+		Scale: appspec.Scale{Max: oneOf(t, 1, 1, 3)}}
 	for _, volume := range oneOf(t, []string{"a"}, []string{"a"}, []string{"b"}, []string{"a", "b"}, []string{"c"}, nil) {
-		scope := oneOf(t, ScopeCluster, ScopeCluster, ScopeCluster, "", ScopeNode)
+		scope := oneOf(t, appspec.ScopeCluster, appspec.ScopeCluster, appspec.ScopeCluster, "", appspec.ScopeNode)
 		if volume == "c" {
-			scope = ScopeReplica
+			scope = appspec.ScopeReplica
 		}
-		s.Volumes = append(s.Volumes, Volume{Name: volume, Target: "/" + volume, Scope: scope})
+		s.Volumes = append(s.Volumes, appspec.Volume{Name: volume, Target: "/" + volume, Scope: scope})
 	}
 	return s.WithDefaults()
 }
@@ -179,18 +181,6 @@ func TestVolumeCommandsAreIdempotentAndLeaveOldStatesAlone(t *testing.T) {
 			if !bytes.Equal(written[i], snapshotBytes(t, s)) {
 				t.Fatalf("state %d was written to after it was published", i)
 			}
-		}
-	})
-}
-
-func FuzzParseVolumeKey(f *testing.F) {
-	for _, key := range []string{"db", "db.2", "db.0", "db.02", "db.-1", ".markers", "../x", "a.1/b", ""} {
-		f.Add(key)
-	}
-	f.Fuzz(func(t *testing.T, key string) {
-		name, replica, ok := ParseVolumeKey(key)
-		if ok && (VolumeKey(name, replica) != key || key[0] == '.' || slices.Contains([]byte(key), '/')) {
-			t.Errorf("ParseVolumeKey(%q) = %q, %d; want a refusal", key, name, replica)
 		}
 	})
 }

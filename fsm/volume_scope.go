@@ -5,38 +5,18 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+
+	"orch/fsm/appspec"
 )
-
-// impliesCluster reports whether a volume without a scope is one directory in the cluster.
-func (s Spec) impliesCluster(v Volume) bool {
-	return v.Scope == "" && v.IfLost != IfLostBegin && s.Scale.Max == 1
-}
-
-// perNode reports whether a volume explicitly asks for a directory on each node, with scope: node or
-// with if_lost: begin.
-func (v Volume) perNode() bool {
-	if v.Scope == ScopeReplica {
-		return false // if_lost: begin has another meaning here; see BeginsEmpty
-	}
-	return v.Scope == ScopeNode || v.IfLost == IfLostBegin
-}
-
-// declaration describes the scope of a volume as its spec states it, for messages.
-func (v Volume) declaration() string {
-	if v.Scope == "" {
-		return "if_lost: " + v.IfLost
-	}
-	return "scope: " + v.Scope
-}
 
 // VolumeConflict returns why a spec cannot have its volumes as it declares them, or nil. dataFrom
 // is the node whose directory wins where a volume that becomes a cluster volume has several.
-func (s *State) VolumeConflict(spec Spec, dataFrom string) error {
+func (s *State) VolumeConflict(spec appspec.Spec, dataFrom string) error {
 	if s.AtLevel() < VolumeLevel {
 		return nil
 	}
 	for _, v := range spec.Volumes {
-		for _, check := range []func(Spec, Volume) error{s.conflictWithUsers, s.conflictWithRecord, s.conflictWithBackups} {
+		for _, check := range []func(appspec.Spec, appspec.Volume) error{s.conflictWithUsers, s.conflictWithRecord, s.conflictWithBackups} {
 			if err := check(spec, v); err != nil {
 				return err
 			}
@@ -53,12 +33,12 @@ func (s *State) VolumeConflict(spec Spec, dataFrom string) error {
 func (s *State) Scales(sv Service) bool {
 	scale := sv.Spec.Scale
 	hasSeveral := len(s.nodesOf(sv.Name)) > 1 || sv.Decision.Desired > 1
-	asksForSeveral := scale.Max != 1 && scale.Max != defaultMaxContainers
+	asksForSeveral := scale.Max != 1 && scale.Max != appspec.DefaultMaxContainers
 	return hasSeveral || scale.Min > 1 || asksForSeveral
 }
 
 // conflictWithUsers compares a declaration with those of the other services.
-func (s *State) conflictWithUsers(spec Spec, v Volume) error {
+func (s *State) conflictWithUsers(spec appspec.Spec, v appspec.Volume) error {
 	_, recorded := s.Volume(v.Name)
 	for _, sv := range s.Services {
 		theirs, uses := sv.Spec.Volume(v.Name)
@@ -67,18 +47,18 @@ func (s *State) conflictWithUsers(spec Spec, v Volume) error {
 		}
 
 		switch {
-		case (v.Scope == ScopeReplica) != (theirs.Scope == ScopeReplica):
+		case (v.Scope == appspec.ScopeReplica) != (theirs.Scope == appspec.ScopeReplica):
 			return fmt.Errorf("%w: volume %s has scope: replica in only one of the services %s and %s: declare it the same way in both, or use another name",
 				ErrVolumeConflict, v.Name, spec.Name, sv.Name)
-		case v.Scope == ScopeCluster && theirs.perNode():
+		case v.Scope == appspec.ScopeCluster && theirs.PerNode():
 			return fmt.Errorf("%w: volume %s has scope: cluster here, but %s in service %s: declare it the same way in both, or use another name",
-				ErrVolumeConflict, v.Name, theirs.declaration(), sv.Name)
-		case v.Scope == ScopeCluster && !recorded && theirs.Scope == "" && s.Scales(sv):
+				ErrVolumeConflict, v.Name, theirs.Declaration(), sv.Name)
+		case v.Scope == appspec.ScopeCluster && !recorded && theirs.Scope == "" && s.Scales(sv):
 			return fmt.Errorf("%w: volume %s has scope: cluster here, but service %s runs several containers with a directory on each node: give it the scope there first, or use another name",
 				ErrVolumeConflict, v.Name, sv.Name)
-		case v.perNode() && recorded:
+		case v.PerNode() && recorded:
 			return fmt.Errorf("%w: volume %s has %s here, but scope cluster in service %s: declare it the same way in both, or use another name",
-				ErrVolumeConflict, v.Name, v.declaration(), sv.Name)
+				ErrVolumeConflict, v.Name, v.Declaration(), sv.Name)
 		}
 	}
 
@@ -86,24 +66,24 @@ func (s *State) conflictWithUsers(spec Spec, v Volume) error {
 }
 
 // conflictWithRecord refuses a declaration that would not find the existing data.
-func (s *State) conflictWithRecord(spec Spec, v Volume) error {
+func (s *State) conflictWithRecord(spec appspec.Spec, v appspec.Volume) error {
 	record, recorded := s.Volume(v.Name)
-	replicas := slices.ContainsFunc(s.Volumes, func(r VolumeRecord) bool { return r.Name() == v.Name && r.Scope() == ScopeReplica })
+	replicas := slices.ContainsFunc(s.Volumes, func(r VolumeRecord) bool { return r.Name() == v.Name && r.Scope() == appspec.ScopeReplica })
 	old, _ := s.Service(spec.Name)
 	was, _ := old.Spec.Volume(v.Name)
-	entersReplicaScope := v.Scope == ScopeReplica && !replicas && (recorded || len(s.DataLocations(v.Name)) > 0)
-	leavesReplicaScope := v.Scope != ScopeReplica && replicas
-	hasOneWriter := recorded && v.Scope == "" && !v.perNode()
+	entersReplicaScope := v.Scope == appspec.ScopeReplica && !replicas && (recorded || len(s.DataLocations(v.Name)) > 0)
+	leavesReplicaScope := v.Scope != appspec.ScopeReplica && replicas
+	hasOneWriter := recorded && v.Scope == "" && !v.PerNode()
 	changed := !reflect.DeepEqual(was, v) || old.Spec.Scale.Max != spec.Scale.Max
 	switch {
 	case entersReplicaScope || leavesReplicaScope:
 		return fmt.Errorf("%w: volume %s exists, and cannot change to or from scope: replica: use another name, or delete its data with 'orchctl volume rm %[2]s'",
 			ErrVolumeConflict, v.Name)
-	case v.perNode() && s.checkNotRestoring(v.Name) != nil:
+	case v.PerNode() && s.checkNotRestoring(v.Name) != nil:
 		return s.checkNotRestoring(v.Name)
-	case v.perNode() && record.AwaitsCopy():
+	case v.PerNode() && record.AwaitsCopy():
 		return fmt.Errorf("%w: volume %s is being copied from the parent: change its scope when the copy has ended", ErrVolumeConflict, v.Name)
-	case v.perNode() && record.Moving():
+	case v.PerNode() && record.Moving():
 		return fmt.Errorf("%w: volume %s is moving to %s: change its scope when the move has ended", ErrVolumeConflict, v.Name, record.Move.To)
 	case hasOneWriter && spec.Scale.Max > 1 && changed:
 		return fmt.Errorf("%w: volume %s is one directory with one writer, and scale.max is %d: add scope: cluster to let all containers share it, "+
@@ -114,7 +94,7 @@ func (s *State) conflictWithRecord(spec Spec, v Volume) error {
 }
 
 // checkDataUnambiguous refuses to choose among several directories of a new cluster volume.
-func (s *State) checkDataUnambiguous(spec Spec, v Volume, dataFrom string) error {
+func (s *State) checkDataUnambiguous(spec appspec.Spec, v appspec.Volume, dataFrom string) error {
 	if _, recorded := s.Volume(v.Name); recorded {
 		return nil
 	}
@@ -122,7 +102,7 @@ func (s *State) checkDataUnambiguous(spec Spec, v Volume, dataFrom string) error
 	// A service from before the upgrade, which has always implied the scope, stays where it runs.
 	old, _ := s.Service(spec.Name)
 	was, had := old.Spec.Volume(v.Name)
-	if placed := had && old.Spec.impliesCluster(was) && len(s.rows(spec.Name))+len(old.LastNodes) > 0; v.Scope != ScopeCluster && (!spec.impliesCluster(v) || placed) {
+	if placed := had && old.Spec.ImpliesCluster(was) && len(s.rows(spec.Name))+len(old.LastNodes) > 0; v.Scope != appspec.ScopeCluster && (!spec.ImpliesCluster(v) || placed) {
 		return nil
 	}
 
@@ -157,7 +137,7 @@ func (s *State) anyAt(nodes []string, node string) bool {
 
 // withCurrentScopes returns the spec of an earlier revision. A volume keeps its current scope if
 // the earlier one would split its data, add writers, or require a choice among directories.
-func (s *State) withCurrentScopes(current, earlier Spec) Spec {
+func (s *State) withCurrentScopes(current, earlier appspec.Spec) appspec.Spec {
 	if s.AtLevel() < VolumeLevel {
 		return earlier
 	}
@@ -166,13 +146,13 @@ func (s *State) withCurrentScopes(current, earlier Spec) Spec {
 	for i, v := range earlier.Volumes {
 		_, recorded := s.Volume(v.Name)
 		now, declared := current.Volume(v.Name)
-		wasCluster := v.Scope == ScopeCluster || earlier.impliesCluster(v)
-		isPerNode := declared && now.perNode()
+		wasCluster := v.Scope == appspec.ScopeCluster || earlier.ImpliesCluster(v)
+		isPerNode := declared && now.PerNode()
 		switch {
-		case recorded && !wasCluster && v.Scope != ScopeReplica:
-			earlier.Volumes[i].Scope, earlier.Volumes[i].IfLost = ScopeCluster, ""
+		case recorded && !wasCluster && v.Scope != appspec.ScopeReplica:
+			earlier.Volumes[i].Scope, earlier.Volumes[i].IfLost = appspec.ScopeCluster, ""
 			earlier.Scale.Min, earlier.Scale.Max = 1, 1
-			if now.Scope == ScopeCluster {
+			if now.Scope == appspec.ScopeCluster {
 				earlier.Scale.Min = current.Scale.Min
 				earlier.Scale.Max = current.Scale.Max
 				earlier.Rollout.Order = current.Rollout.Order
@@ -188,7 +168,7 @@ func (s *State) withCurrentScopes(current, earlier Spec) Spec {
 
 // volumesAddedWhileStopped returns the volumes of spec that no container has mounted yet, if old is
 // stopped. Once spec is stored, they would seem to have data on the nodes where old ran.
-func (s *State) volumesAddedWhileStopped(old Service, spec Spec) (names []string) {
+func (s *State) volumesAddedWhileStopped(old Service, spec appspec.Spec) (names []string) {
 	if s.AtLevel() < ProjectLevel || len(old.LastNodes) == 0 {
 		return nil
 	}
@@ -202,7 +182,7 @@ func (s *State) volumesAddedWhileStopped(old Service, spec Spec) (names []string
 
 // declareVolumes updates the volume records for a spec that has passed VolumeConflict. added is the
 // result of volumesAddedWhileStopped.
-func (d *draft) declareVolumes(spec Spec, dataFrom string, added []string) {
+func (d *draft) declareVolumes(spec appspec.Spec, dataFrom string, added []string) {
 	if d.AtLevel() < VolumeLevel {
 		return
 	}
@@ -210,11 +190,11 @@ func (d *draft) declareVolumes(spec Spec, dataFrom string, added []string) {
 	for _, v := range spec.Volumes {
 		i, recorded := findVolume(d.Volumes, v.Name)
 		switch {
-		case recorded && v.perNode():
+		case recorded && v.PerNode():
 			d.addEvent("volume-unpinned", spec.Name, 0, d.Volumes[i].Node,
-				fmt.Sprintf("%s has %s: each node has its own directory now", v.Name, v.declaration()))
+				fmt.Sprintf("%s has %s: each node has its own directory now", v.Name, v.Declaration()))
 			d.Volumes = slices.Delete(slices.Clone(d.Volumes), i, i+1)
-		case !recorded && (v.Scope == ScopeCluster || spec.impliesCluster(v)) && d.anyAt(d.DataLocations(v.Name), dataFrom):
+		case !recorded && (v.Scope == appspec.ScopeCluster || spec.ImpliesCluster(v)) && d.anyAt(d.DataLocations(v.Name), dataFrom):
 			d.setOwner(d.addMountedVolume(v.Name, spec.Project), dataFrom, VolumeExpected)
 			d.addEvent("volume-adopted", spec.Name, 0, dataFrom, v.Name+": its directory on this node was chosen")
 		case !recorded && slices.Contains(added, v.Name) && d.isClusterVolume(v.Name):
@@ -301,7 +281,7 @@ func (s *State) keysMountedByRows() map[string]bool {
 
 // unrecordedClusterVolumes has isClusterVolume of each volume without a record, from one pass over the services.
 func (d *draft) unrecordedClusterVolumes() map[string]bool {
-	users := map[string][]*Spec{}
+	users := map[string][]*appspec.Spec{}
 	for i := range d.Services {
 		spec := &d.Services[i].Spec
 		for _, v := range spec.Volumes {
@@ -319,25 +299,25 @@ func (d *draft) unrecordedClusterVolumes() map[string]bool {
 
 // isClusterVolume reports whether one user declares the scope, or all imply it.
 func (d *draft) isClusterVolume(name string) bool {
-	specs := make([]*Spec, len(d.Services))
+	specs := make([]*appspec.Spec, len(d.Services))
 	for i := range d.Services {
 		specs[i] = &d.Services[i].Spec
 	}
 	return hasClusterScope(name, specs)
 }
 
-func hasClusterScope(name string, specs []*Spec) bool {
+func hasClusterScope(name string, specs []*appspec.Spec) bool {
 	declared, implied := false, true
 	for _, spec := range specs {
 		v, uses := spec.Volume(name)
 		if !uses {
 			continue
 		}
-		if v.perNode() || v.Scope == ScopeReplica {
+		if v.PerNode() || v.Scope == appspec.ScopeReplica {
 			return false
 		}
-		declared = declared || v.Scope == ScopeCluster
-		implied = implied && spec.impliesCluster(v)
+		declared = declared || v.Scope == appspec.ScopeCluster
+		implied = implied && spec.ImpliesCluster(v)
 	}
 	return declared || implied
 }
@@ -395,13 +375,13 @@ func (d *draft) setOwner(r *VolumeRecord, node string, state VolumeState) {
 
 // claimVolumes refuses a container of that spec and number on a node that does not have its
 // volumes. Those without an owner go to that node.
-func (d *draft) claimVolumes(spec Spec, number int, node string) error {
+func (d *draft) claimVolumes(spec appspec.Spec, number int, node string) error {
 	if err := d.checkVolumePlacement(spec, number, node); err != nil {
 		return err
 	}
 	for _, v := range spec.Volumes {
 		key := v.Key(number)
-		if _, recorded := d.Volume(key); !recorded && v.Scope == ScopeReplica {
+		if _, recorded := d.Volume(key); !recorded && v.Scope == appspec.ScopeReplica {
 			d.addMountedVolume(key, spec.Project)
 		}
 		if r, recorded := d.Volume(key); recorded && r.Node == "" {
@@ -412,7 +392,7 @@ func (d *draft) claimVolumes(spec Spec, number int, node string) error {
 	return nil
 }
 
-func (s *State) checkVolumePlacement(spec Spec, number int, node string) error {
+func (s *State) checkVolumePlacement(spec appspec.Spec, number int, node string) error {
 	for _, r := range s.VolumesOf(spec, number) {
 		switch {
 		case r.Frozen():

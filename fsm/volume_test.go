@@ -4,6 +4,8 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 func threeNodes(t *testing.T, level int) *State {
@@ -15,9 +17,9 @@ func threeNodes(t *testing.T, level int) *State {
 	return s
 }
 
-func withVolume(service string, maxContainers int, v Volume) PutService {
+func withVolume(service string, maxContainers int, v appspec.Volume) PutService {
 	v.Name, v.Target = "data", "/data"
-	return PutService{Spec: Spec{Name: service, Image: "db:1", Private: true, Scale: Scale{Max: maxContainers}, Volumes: []Volume{v}}.WithDefaults()}
+	return PutService{Spec: appspec.Spec{Name: service, Image: "db:1", Private: true, Scale: appspec.Scale{Max: maxContainers}, Volumes: []appspec.Volume{v}}.WithDefaults()}
 }
 
 func runOn(t *testing.T, s *State, service, node string) *State {
@@ -43,22 +45,23 @@ func applyError(s *State, c Command) error {
 }
 
 func TestVolumeDeclarationsThatConflict(t *testing.T) {
-	cluster, replica, node := Volume{Scope: ScopeCluster}, Volume{Scope: ScopeReplica}, Volume{Scope: ScopeNode}
+	cluster, replica, node := appspec.Volume{Scope: appspec.ScopeCluster}, appspec.Volume{Scope: appspec.ScopeReplica}, appspec.Volume{Scope: appspec.ScopeNode}
 	for name, c := range map[string]struct {
 		first, second PutService
 		want          string // empty: accepted
 	}{
-		"cluster and node":            {withVolume("a", 3, node), withVolume("b", 1, cluster), "scope: node in service a"},
-		"node and cluster":            {withVolume("a", 1, cluster), withVolume("b", 3, node), "scope cluster in service a"},
-		"begin and cluster":           {withVolume("a", 1, cluster), withVolume("b", 3, Volume{IfLost: IfLostBegin}), "if_lost: begin here"},
-		"replica and cluster":         {withVolume("a", 1, cluster), withVolume("b", 3, replica), "only one of the services"},
-		"cluster becomes replica":     {withVolume("a", 1, cluster), withVolume("a", 3, replica), "cannot change"},
-		"replica becomes cluster":     {withVolume("a", 3, replica), withVolume("a", 1, cluster), "cannot change"},
-		"scaling up without a scope":  {withVolume("a", 1, Volume{}), withVolume("a", 3, Volume{}), "one writer"},
-		"scaling up with a scope":     {withVolume("a", 1, Volume{}), withVolume("a", 3, cluster), ""},
-		"cluster and several":         {withVolume("a", 3, Volume{}), withVolume("b", 1, cluster), "runs several containers"},
-		"the only user says begin":    {withVolume("a", 1, Volume{}), withVolume("a", 1, Volume{IfLost: IfLostBegin}), ""},
-		"two users without any scope": {withVolume("a", 3, Volume{}), withVolume("b", 3, Volume{}), ""},
+		"cluster and node":        {withVolume("a", 3, node), withVolume("b", 1, cluster), "scope: node in service a"},
+		"node and cluster":        {withVolume("a", 1, cluster), withVolume("b", 3, node), "scope cluster in service a"},
+		"begin and cluster":       {withVolume("a", 1, cluster), withVolume("b", 3, appspec.Volume{IfLost: appspec.IfLostBegin}), "if_lost: begin here"},
+		"replica and cluster":     {withVolume("a", 1, cluster), withVolume("b", 3, replica), "only one of the services"},
+		"cluster becomes replica": {withVolume("a", 1, cluster), withVolume("a", 3, replica), "cannot change"},
+		"replica becomes cluster": {withVolume("a", 3, replica), withVolume("a", 1, cluster), "cannot change"},
+		"scaling up without a scope": {withVolume("a", 1, appspec.Volume{}), withVolume("a", 3, appspec.Volume{}),
+			"one writer"},
+		"scaling up with a scope":     {withVolume("a", 1, appspec.Volume{}), withVolume("a", 3, cluster), ""},
+		"cluster and several":         {withVolume("a", 3, appspec.Volume{}), withVolume("b", 1, cluster), "runs several containers"},
+		"the only user says begin":    {withVolume("a", 1, appspec.Volume{}), withVolume("a", 1, appspec.Volume{IfLost: appspec.IfLostBegin}), ""},
+		"two users without any scope": {withVolume("a", 3, appspec.Volume{}), withVolume("b", 3, appspec.Volume{}), ""},
 	} {
 		err := applyError(runOn(t, mustApply(t, threeNodes(t, VolumeLevel), c.first), "a", "n1"), c.second)
 		if c.want == "" && err != nil || c.want != "" && (!errors.Is(err, ErrVolumeConflict) || !strings.Contains(err.Error(), c.want)) {
@@ -68,7 +71,7 @@ func TestVolumeDeclarationsThatConflict(t *testing.T) {
 }
 
 func TestUpgradeAdoptsDirectories(t *testing.T) {
-	s := runOn(t, mustApply(t, threeNodes(t, 10), withVolume("db", 1, Volume{})), "db", "n2")
+	s := runOn(t, mustApply(t, threeNodes(t, 10), withVolume("db", 1, appspec.Volume{})), "db", "n2")
 	before := s.Containers[0]
 	s = mustApply(t, s, SetLevel{Level: VolumeLevel, Seen: s.Applied})
 	if r, _ := s.Volume("data"); r.Node != "n2" || r.State != VolumeExpected || s.Containers[0] != before {
@@ -76,7 +79,7 @@ func TestUpgradeAdoptsDirectories(t *testing.T) {
 	}
 
 	// The directory of a service that was deleted before the upgrade is found again.
-	old := withVolume("wiki", 1, Volume{Scope: ScopeCluster})
+	old := withVolume("wiki", 1, appspec.Volume{Scope: appspec.ScopeCluster})
 	old.Spec.Volumes[0].Name = "pages"
 	s = reportData(t, mustApply(t, s, old), "n1")
 	if err := applyError(s, Place{Service: "wiki", Number: 1, Node: "n1", Port: 8100}); !errors.Is(err, ErrVolumeConflict) {
@@ -89,15 +92,15 @@ func TestUpgradeAdoptsDirectories(t *testing.T) {
 }
 
 func TestDataOnSeveralNodesIsNotChosenSilently(t *testing.T) {
-	s := mustApply(t, threeNodes(t, VolumeLevel), withVolume("db", 10, Volume{}))
+	s := mustApply(t, threeNodes(t, VolumeLevel), withVolume("db", 10, appspec.Volume{}))
 	s = reportData(t, runOn(t, s, "db", "n1"), "n3", "data")
-	change := withVolume("db", 1, Volume{Scope: ScopeCluster})
+	change := withVolume("db", 1, appspec.Volume{Scope: appspec.ScopeCluster})
 	for _, change.DataFrom = range []string{"", "n2"} {
 		if err := applyError(s, change); !errors.Is(err, ErrVolumeAmbiguous) || !strings.Contains(err.Error(), "n1, n3") {
 			t.Errorf("data from %q: error = %v, want one that names n1 and n3", change.DataFrom, err)
 		}
 	}
-	if err := applyError(s, withVolume("db", 1, Volume{})); !errors.Is(err, ErrVolumeAmbiguous) {
+	if err := applyError(s, withVolume("db", 1, appspec.Volume{})); !errors.Is(err, ErrVolumeAmbiguous) {
 		t.Errorf("scale.max: 1 without a scope: error = %v, want ErrVolumeAmbiguous", err)
 	}
 	change.DataFrom = "n3"
@@ -107,8 +110,8 @@ func TestDataOnSeveralNodesIsNotChosenSilently(t *testing.T) {
 }
 
 func TestRollbackDoesNotChooseAmongDirectories(t *testing.T) {
-	s := mustApply(t, threeNodes(t, VolumeLevel), withVolume("db", 10, Volume{Scope: ScopeCluster}))
-	s = mustApply(t, runOn(t, s, "db", "n1"), withVolume("db", 10, Volume{Scope: ScopeNode}))
+	s := mustApply(t, threeNodes(t, VolumeLevel), withVolume("db", 10, appspec.Volume{Scope: appspec.ScopeCluster}))
+	s = mustApply(t, runOn(t, s, "db", "n1"), withVolume("db", 10, appspec.Volume{Scope: appspec.ScopeNode}))
 	back := RollBack{Service: "db", Left: 2, To: 1}
 	if r, _ := mustApply(t, s, back).Volume("data"); r.Node != "n1" {
 		t.Errorf("with one directory: record = %+v, want it on n1", r)
@@ -119,7 +122,7 @@ func TestRollbackDoesNotChooseAmongDirectories(t *testing.T) {
 }
 
 func TestVolumeOutlivesItsServiceAndItsNode(t *testing.T) {
-	put := withVolume("db", 1, Volume{Scope: ScopeCluster})
+	put := withVolume("db", 1, appspec.Volume{Scope: appspec.ScopeCluster})
 	s := reportData(t, runOn(t, mustApply(t, threeNodes(t, VolumeLevel), put), "db", "n1"), "n1", "data")
 	if err := applyError(s, RemoveVolume{Key: "data"}); !errors.Is(err, ErrVolumeConflict) {
 		t.Errorf("removing a volume in use: %v, want a refusal", err)
@@ -148,7 +151,7 @@ func TestRemovalWaitsForTheNode(t *testing.T) {
 }
 
 func TestAbandoningMissingDataRestartsTheContainer(t *testing.T) {
-	s := runOn(t, mustApply(t, threeNodes(t, VolumeLevel), withVolume("db", 1, Volume{Scope: ScopeCluster})), "db", "n1")
+	s := runOn(t, mustApply(t, threeNodes(t, VolumeLevel), withVolume("db", 1, appspec.Volume{Scope: appspec.ScopeCluster})), "db", "n1")
 	s = reportData(t, reportData(t, s, "n1", "data"), "n1")
 	s = mustApply(t, s, MoveVolume{Key: "data", Seen: s.Applied, To: "n1", Abandon: true})
 	s = mustApply(t, s, Observe{Node: "n1", Service: "db", Number: 1, Generation: 1, Phase: Stopped})
@@ -158,18 +161,20 @@ func TestAbandoningMissingDataRestartsTheContainer(t *testing.T) {
 }
 
 func TestRollbackKeepsTheScope(t *testing.T) {
-	cluster, node := withVolume("db", 1, Volume{Scope: ScopeCluster}), withVolume("db", 3, Volume{Scope: ScopeNode})
-	for _, puts := range [][2]PutService{{node, cluster}, {withVolume("db", 10, Volume{}), cluster}, {cluster, node}} {
+	cluster, node := withVolume("db", 1, appspec.Volume{Scope: appspec.ScopeCluster}),
+		withVolume("db", 3, appspec.Volume{Scope: appspec.ScopeNode})
+	for _, puts := range [][2]PutService{{node, cluster}, {withVolume("db", 10, appspec.Volume{}), cluster},
+		{cluster, node}} {
 		s := mustApply(t, runOn(t, mustApply(t, threeNodes(t, VolumeLevel), puts[0]), "db", "n1"), puts[1])
 		spec := mustApply(t, reportData(t, s, "n3", "data"), RollBack{Service: "db", Left: 2, To: 1, Failed: true}).Services[0].Spec
-		if want := puts[1].Spec.Volumes[0].Scope; spec.Volumes[0].Scope != want || want == ScopeCluster && spec.Scale.Max != 1 {
+		if want := puts[1].Spec.Volumes[0].Scope; spec.Volumes[0].Scope != want || want == appspec.ScopeCluster && spec.Scale.Max != 1 {
 			t.Errorf("back to %+v: volumes = %+v, scale.max = %d; want scope %s and no more writers", puts[0].Spec.Volumes, spec.Volumes, spec.Scale.Max, want)
 		}
 	}
 }
 
 func TestBeforeCommandOfARemovedNodeDoesNotBlockAnImport(t *testing.T) {
-	s := mustApply(t, threeNodes(t, VolumeLevel), withVolume("db", 1, Volume{Scope: ScopeCluster}))
+	s := mustApply(t, threeNodes(t, VolumeLevel), withVolume("db", 1, appspec.Volume{Scope: appspec.ScopeCluster}))
 	s = mustApply(t, s, BeginTask{Service: "db", Build: 1, Node: "n1"})
 	if s.VolumeImportable("data") == nil {
 		t.Error("an import is allowed while the command runs")
@@ -181,7 +186,7 @@ func TestBeforeCommandOfARemovedNodeDoesNotBlockAnImport(t *testing.T) {
 
 func TestBeforeCommandIsStoppedWhenItsVolumeIsAbandoned(t *testing.T) {
 	for level, want := range map[int]bool{DeploymentLevel: true, IntegrityLevel: false} {
-		s := mustApply(t, threeNodes(t, level), withVolume("db", 1, Volume{Scope: ScopeCluster}))
+		s := mustApply(t, threeNodes(t, level), withVolume("db", 1, appspec.Volume{Scope: appspec.ScopeCluster}))
 		s = mustApply(t, s, BeginTask{Service: "db", Build: 1, Node: "n1"})
 		s = mustApply(t, s, MoveVolume{Key: "data", Seen: s.Applied, To: "n2", Abandon: true})
 		if got := s.TaskWanted(s.Services[0]); got != want {
@@ -206,11 +211,13 @@ func stopOnlyContainer(t *testing.T, s *State) *State {
 
 func TestVolumeAddedToAStoppedServiceIsNew(t *testing.T) {
 	stopped := func(level int) *State {
-		s := runOn(t, mustApply(t, threeNodes(t, level), withVolume("db", 1, Volume{Scope: ScopeCluster})), "db", "n2")
+		s := runOn(t, mustApply(t, threeNodes(t, level),
+			withVolume("db", 1, appspec.Volume{Scope: appspec.ScopeCluster})), "db", "n2")
 		return stopOnlyContainer(t, reportData(t, reportData(t, reportData(t, s, "n1"), "n2", "data"), "n3"))
 	}
-	change := withVolume("db", 1, Volume{Scope: ScopeCluster})
-	change.Spec.Volumes = append(change.Spec.Volumes, Volume{Name: "wal", Target: "/wal", Scope: ScopeCluster})
+	change := withVolume("db", 1, appspec.Volume{Scope: appspec.ScopeCluster})
+	change.Spec.Volumes = append(change.Spec.Volumes,
+		appspec.Volume{Name: "wal", Target: "/wal", Scope: appspec.ScopeCluster})
 
 	s := mustApply(t, stopped(ProjectLevel), change)
 	if r, _ := s.Volume("wal"); !s.Claimable(r) {
@@ -225,8 +232,8 @@ func TestVolumeAddedToAStoppedServiceIsNew(t *testing.T) {
 }
 
 func TestStoppedServiceKeepsTheDataOfAVolumeThatGetsAScope(t *testing.T) {
-	s := runOn(t, mustApply(t, threeNodes(t, ProjectLevel), withVolume("db", 3, Volume{})), "db", "n2")
-	if r, _ := mustApply(t, stopOnlyContainer(t, s), withVolume("db", 1, Volume{Scope: ScopeCluster})).Volume("data"); r.Node != "n2" || r.State != VolumeExpected {
+	s := runOn(t, mustApply(t, threeNodes(t, ProjectLevel), withVolume("db", 3, appspec.Volume{})), "db", "n2")
+	if r, _ := mustApply(t, stopOnlyContainer(t, s), withVolume("db", 1, appspec.Volume{Scope: appspec.ScopeCluster})).Volume("data"); r.Node != "n2" || r.State != VolumeExpected {
 		t.Errorf("record = %+v, want it expected on n2", r)
 	}
 }
@@ -234,7 +241,7 @@ func TestStoppedServiceKeepsTheDataOfAVolumeThatGetsAScope(t *testing.T) {
 // The leader may have planned the container before the stop.
 func TestStoppedServiceGetsNoContainer(t *testing.T) {
 	stoppedAt := func(level int) *State {
-		return mustApply(t, mustApply(t, threeNodes(t, level), withVolume("db", 1, Volume{Scope: ScopeCluster})), StopService{Service: "db", Stopped: true})
+		return mustApply(t, mustApply(t, threeNodes(t, level), withVolume("db", 1, appspec.Volume{Scope: appspec.ScopeCluster})), StopService{Service: "db", Stopped: true})
 	}
 	place := Place{Service: "db", Number: 1, Node: "n1", Port: 8000}
 	wantRefusal(t, stoppedAt(ProjectLevel), place, ErrStale, "has been stopped")

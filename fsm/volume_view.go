@@ -3,7 +3,8 @@ package fsm
 import (
 	"slices"
 	"strings"
-	"time"
+
+	"orch/fsm/appspec"
 )
 
 // Volume returns the record with that key.
@@ -16,7 +17,7 @@ func (s *State) Volume(key string) (VolumeRecord, bool) {
 }
 
 // VolumesOf returns the records of the volumes that a container with that spec and number mounts.
-func (s *State) VolumesOf(spec Spec, number int) []VolumeRecord {
+func (s *State) VolumesOf(spec appspec.Spec, number int) []VolumeRecord {
 	var records []VolumeRecord
 	for _, v := range spec.Volumes {
 		if r, ok := s.Volume(v.Key(number)); ok {
@@ -37,24 +38,24 @@ func (s *State) RowVolumes(row Container) []VolumeRecord {
 
 // ScopeOf returns the effective scope of a volume; a record overrides the spec. It is empty for a
 // volume without a scope, which has one directory on each node.
-func (s *State) ScopeOf(v Volume) string {
-	if v.Scope == ScopeReplica {
-		return ScopeReplica
+func (s *State) ScopeOf(v appspec.Volume) string {
+	if v.Scope == appspec.ScopeReplica {
+		return appspec.ScopeReplica
 	}
 	if _, ok := s.Volume(v.Name); ok {
-		return ScopeCluster
+		return appspec.ScopeCluster
 	}
-	if v.Scope == ScopeNode {
-		return ScopeNode
+	if v.Scope == appspec.ScopeNode {
+		return appspec.ScopeNode
 	}
 	return ""
 }
 
 // SingleWriter names a volume that limits a service to one container. Only an explicit
 // scope: cluster with a scale.max above 1 lets several share a cluster volume.
-func (s *State) SingleWriter(spec Spec) (volume string, single bool) {
+func (s *State) SingleWriter(spec appspec.Spec) (volume string, single bool) {
 	for _, v := range spec.Volumes {
-		if s.ScopeOf(v) == ScopeCluster && (v.Scope != ScopeCluster || spec.Scale.Max == 1) {
+		if s.ScopeOf(v) == appspec.ScopeCluster && (v.Scope != appspec.ScopeCluster || spec.Scale.Max == 1) {
 			return v.Name, true
 		}
 	}
@@ -62,23 +63,9 @@ func (s *State) SingleWriter(spec Spec) (volume string, single bool) {
 }
 
 // StopsFirst reports whether a spec demands that each container ends before its replacement starts.
-func (s *State) StopsFirst(spec Spec) bool {
+func (s *State) StopsFirst(spec appspec.Spec) bool {
 	_, waits := s.RequiredVolume(spec)
-	return waits || spec.Rollout.Order == StopFirst
-}
-
-// maxPauseDrain limits the drain of an HTTP container that has no replacement yet. A WebSocket
-// would otherwise keep the service down for the whole drain; requests still have the grace period.
-const maxPauseDrain = 2 * time.Second
-
-// PauseDrain returns how long to wait for in-flight requests when no other container is serving. It
-// does not wait for TCP connections, because the idle connections of a pool never close. The
-// exception is a project's service without replica volumes: in a Compose file, TCP may well carry HTTP.
-func (s Spec) PauseDrain() time.Duration {
-	if s.Protocol == TCP && (s.Project == "" || s.HasScope(ScopeReplica)) {
-		return 0
-	}
-	return min(time.Duration(s.Drain), maxPauseDrain)
+	return waits || spec.Rollout.Order == appspec.StopFirst
 }
 
 // SharedWith lists the other nodes that have the same volume directory.
@@ -101,11 +88,6 @@ func (s *State) DirectoriesOf(key string) []VolumeDirectory {
 		to++
 	}
 	return slices.Clone(s.Directories[from:to])
-}
-
-// MountsVolume reports whether a container of that spec and number mounts the key.
-func (s Spec) MountsVolume(key string, number int) bool {
-	return slices.ContainsFunc(s.Volumes, func(v Volume) bool { return v.Key(number) == key })
 }
 
 // VolumeRows returns the rows whose current container mounts the key.
@@ -215,7 +197,7 @@ func (s *State) VolumeGroup(key string) []VolumeRecord {
 
 // mountSets lists the sets of several records that one container mounts, or will mount.
 func (s *State) mountSets() (sets [][]VolumeRecord) {
-	add := func(spec Spec, number int) {
+	add := func(spec appspec.Spec, number int) {
 		if len(spec.Volumes) > 1 {
 			sets = append(sets, s.VolumesOf(spec, number))
 		}
@@ -223,7 +205,7 @@ func (s *State) mountSets() (sets [][]VolumeRecord) {
 
 	for _, sv := range s.Services {
 		numbers := 1
-		if sv.Spec.HasScope(ScopeReplica) {
+		if sv.Spec.HasScope(appspec.ScopeReplica) {
 			numbers = sv.Spec.Scale.Max
 		}
 

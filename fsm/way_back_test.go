@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"orch/fsm/appspec"
 )
 
 func (c *shopCluster) atNewestLevel() *shopCluster {
@@ -118,7 +120,7 @@ func TestRollbackWithDataStopsAServiceThatWasAddedAgain(t *testing.T) {
 
 func TestRestoredServiceDoesNotWaitForARemovedOne(t *testing.T) {
 	worker := shopService("worker", 1)
-	worker.DependsOn = map[string]string{"cache": ConditionStarted}
+	worker.DependsOn = map[string]string{"cache": appspec.ConditionStarted}
 	c := newShop(t, shopService("cache", 1), worker).atNewestLevel()
 	c.deploy(c.checkpoint("db"), shopService("worker", 2))
 	c.do(RemoveService{Name: "cache"})
@@ -132,7 +134,7 @@ func TestRestoredServiceDoesNotWaitForARemovedOne(t *testing.T) {
 
 func TestWayBackNamesWhatACheckpointLacks(t *testing.T) {
 	cache := shopStore("cache", 1)
-	cache.Volumes[0].Backup.Checkpoint = CheckpointOff
+	cache.Volumes[0].Backup.Checkpoint = appspec.CheckpointOff
 	c := newShop(t, shopStore("files", 1), cache).atNewestLevel()
 	c.deploy(c.checkpoint("files"), shopWeb(2))
 	c.deploy(c.checkpoint("db", "files"), shopWeb(3))
@@ -168,7 +170,7 @@ func TestCheckpointStaysPartialWithoutTheServiceOfItsMissingVolume(t *testing.T)
 
 func TestRemovingAnotherServiceDoesNotEndAtomic(t *testing.T) {
 	c := newShop(t, shopService("worker", 1), shopService("tool", 1)).atNewestLevel()
-	c.apply(DeploymentRequest{Atomic: true, Wait: Duration(time.Hour)}, shopService("worker", 2), shopWeb(2))
+	c.apply(DeploymentRequest{Atomic: true, Wait: appspec.Duration(time.Hour)}, shopService("worker", 2), shopWeb(2))
 	c.do(RemoveService{Name: "tool"})
 	c.fail("web")
 	c.do(FinishAtomic{Project: "shop", Base: 2})

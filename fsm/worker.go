@@ -3,6 +3,8 @@ package fsm
 import (
 	"slices"
 	"time"
+
+	"orch/fsm/appspec"
 )
 
 // Listening is what the nodes have seen of the sockets of a service's containers. It is empty until one has looked.
@@ -14,18 +16,10 @@ const (
 	ListeningSeen  Listening = "seen"
 )
 
-// MayBeWorker reports whether nothing in a spec shows that it accepts connections. A service that runs once or has
-// replica volumes has its own rules.
-func (s Spec) MayBeWorker() bool {
-	isPublished := s.Public() || s.PublicPort != 0 || len(s.Ports) > 0
-	isCheckedByConnecting := !s.ChecksByCommand() && s.HealthType() != HealthNone
-	return !isPublished && !isCheckedByConnecting && !s.RunOnce && !s.HasScope(ScopeReplica)
-}
-
 // IsWorker reports whether a service comes from a Compose file and has never listened, like a queue consumer or a
 // scheduler. Nobody waits for a worker, and an extra container would take jobs or repeat them.
 func (sv Service) IsWorker() bool {
-	if sv.Listening != ListeningNever || sv.Spec.Rollout.Order == StartFirst {
+	if sv.Listening != ListeningNever || sv.Spec.Rollout.Order == appspec.StartFirst {
 		return false
 	}
 	return sv.Newest().Marks.AllowsWorker && sv.Spec.MayBeWorker()
@@ -52,6 +46,6 @@ func (s *State) awaitsFreeze(r VolumeRecord) bool {
 	}
 
 	return slices.ContainsFunc(s.Backups, func(b BackupRecord) bool {
-		return b.SourceKey() == r.Key && b.Run.Method == QuiesceStop && b.Run.Phase == StandbyCopied
+		return b.SourceKey() == r.Key && b.Run.Method == appspec.QuiesceStop && b.Run.Phase == StandbyCopied
 	})
 }

@@ -3,15 +3,17 @@ package fsm
 import (
 	"testing"
 	"time"
+
+	"orch/fsm/appspec"
 )
 
 func workerSamples() map[string]Command {
-	spec := Spec{Name: "beat", Image: "shop"}
+	spec := appspec.Spec{Name: "beat", Image: "shop"}
 	startsFirst := spec
-	startsFirst.Rollout.Order = StartFirst
+	startsFirst.Rollout.Order = appspec.StartFirst
 
 	return map[string]Command{
-		"05-put-service-level-22-allows-worker": PutService{Spec: spec, Marks: SpecMarks{Compose: true, AllowsWorker: true}},
+		"05-put-service-level-22-allows-worker": PutService{Spec: spec, Marks: appspec.SpecMarks{Compose: true, AllowsWorker: true}},
 		"05-put-service-level-22-start-first":   PutService{Spec: startsFirst},
 
 		"167-report-listening": ReportListening{Node: "n1", Service: "beat", Number: 1, Created: 7, Listening: ListeningNever},
@@ -22,21 +24,22 @@ func workerSamples() map[string]Command {
 func workerSnapshot() *State {
 	s := maxInFlightSnapshot()
 	s.Services[0].Listening = ListeningNever
-	s.Services[0].Revisions[0].Marks = SpecMarks{Compose: true, AllowsWorker: true}
+	s.Services[0].Revisions[0].Marks = appspec.SpecMarks{Compose: true, AllowsWorker: true}
 	s.Nodes = []Node{{ID: "n1", Status: NodeAlive}}
 	s.Containers = []Container{{Service: "web", Number: 1, Generation: 1, Node: "n1", Port: 8000, Build: 1,
 		Desired: Draining, Observed: Running, Paused: true, PausedEarly: true}}
 	return s
 }
 
-var workerMarks = SpecMarks{Compose: true, AllowsWorker: true}
+var workerMarks = appspec.SpecMarks{Compose: true, AllowsWorker: true}
 
-func workerSpec(image string) Spec {
-	return Spec{Name: "beat", Image: image, Private: true, Health: Health{Type: HealthNone}}.WithDefaults()
+func workerSpec(image string) appspec.Spec {
+	return appspec.Spec{Name: "beat", Image: image, Private: true,
+		Health: appspec.Health{Type: appspec.HealthNone}}.WithDefaults()
 }
 
 // clusterWithBeat returns a cluster in which beat/1 is placed.
-func clusterWithBeat(t *testing.T, marks SpecMarks) *State {
+func clusterWithBeat(t *testing.T, marks appspec.SpecMarks) *State {
 	s := twoNodeCluster(t)
 	s = mustApply(t, s, SetLevel{Level: ExplicitSettingsLevel, Seen: s.Applied})
 	s = mustApply(t, s, PutService{Spec: workerSpec("shop:1"), Marks: marks})
@@ -80,7 +83,7 @@ func TestListeningReportIsChecked(t *testing.T) {
 }
 
 func TestStoredServiceBecomesAWorkerAtItsNextApply(t *testing.T) {
-	stored := clusterWithBeat(t, SpecMarks{Compose: true})
+	stored := clusterWithBeat(t, appspec.SpecMarks{Compose: true})
 	stored = mustApply(t, stored, beatReport(stored, ListeningNever))
 	wantWorker(t, stored, false, "before the apply")
 
@@ -98,12 +101,14 @@ func TestStoredServiceBecomesAWorkerAtItsNextApply(t *testing.T) {
 }
 
 func TestSpecsThatAreNoWorkers(t *testing.T) {
-	for name, change := range map[string]func(*Spec){
-		"a route":          func(s *Spec) { s.Private, s.Routes = false, []string{"/beat"} },
-		"a public port":    func(s *Spec) { s.Protocol, s.PublicPort = TCP, 5432 },
-		"a published port": func(s *Spec) { s.Ports = []PublishedPort{{Public: 9000, Container: 9000}} },
-		"a TCP check":      func(s *Spec) { s.Health.Type = HealthTCP },
-		"start-first":      func(s *Spec) { s.Rollout.Order = StartFirst },
+	for name, change := range map[string]func(*appspec.Spec){
+		"a route":       func(s *appspec.Spec) { s.Private, s.Routes = false, []string{"/beat"} },
+		"a public port": func(s *appspec.Spec) { s.Protocol, s.PublicPort = appspec.TCP, 5432 },
+		"a published port": func(s *appspec.Spec) {
+			s.Ports = []appspec.PublishedPort{{Public: 9000, Container: 9000}}
+		},
+		"a TCP check": func(s *appspec.Spec) { s.Health.Type = appspec.HealthTCP },
+		"start-first": func(s *appspec.Spec) { s.Rollout.Order = appspec.StartFirst },
 	} {
 		s := clusterWithBeat(t, workerMarks)
 		s = mustApply(t, s, beatReport(s, ListeningNever))
@@ -120,7 +125,7 @@ func TestLongerGraceAppliesToTheContainerThatItsUpdateStops(t *testing.T) {
 
 	for grace, want := range map[time.Duration]time.Duration{time.Minute: time.Minute, time.Second: 10 * time.Second} {
 		spec := workerSpec("shop:2")
-		spec.Grace = Duration(grace)
+		spec.Grace = appspec.Duration(grace)
 
 		if sv, _ := mustApply(t, s, PutService{Spec: spec}).Service("beat"); sv.GraceOf(row) != want {
 			t.Errorf("with a new grace of %s, GraceOf = %s, want %s", grace, sv.GraceOf(row), want)

@@ -20,6 +20,7 @@ import (
 	"go.uber.org/goleak"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/memnet"
 )
 
@@ -69,7 +70,7 @@ var asAdmin = WithIdentify(func(*http.Request) Identity {
 	return Identity{Name: "root on n1", Role: fsm.RoleAdmin, Node: "n1"}
 })
 
-func (n *fakeNode) Image(context.Context, fsm.Spec, string) (ResolvedImage, error) {
+func (n *fakeNode) Image(context.Context, appspec.Spec, string) (ResolvedImage, error) {
 	return ResolvedImage{Image: fsm.Image{ID: n.image}}, nil
 }
 
@@ -221,7 +222,7 @@ func newLeader(t *testing.T) *fakeNode {
 	for _, c := range []fsm.Command{
 		fsm.InitCluster{ClusterID: "c1"},
 		fsm.PutNode{Node: fsm.Node{ID: "n1", Addr: "10.0.0.1", RaftAddr: "r", APIAddr: "a"}},
-		fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "acts:1"}.WithDefaults()},
+		fsm.PutService{Spec: appspec.Spec{Name: "acts", Image: "acts:1"}.WithDefaults()},
 		fsm.Place{Service: "acts", Number: 1, Node: "n1", Port: 8000},
 		fsm.Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: fsm.Running},
 	} {
@@ -281,7 +282,7 @@ func TestForwardingPreservesResultsAndErrors(t *testing.T) {
 		"too many":           {c.Scale(t.Context(), "acts", 99), fsm.ErrOutOfRange},
 		"unknown service":    {c.Scale(t.Context(), "none", 1), fsm.ErrNoSuchService},
 		"unknown to delete":  {c.Delete(t.Context(), "none"), fsm.ErrNoSuchService},
-		"an invalid spec":    {c.Apply(t.Context(), fsm.Spec{Name: "A"}, ApplyOptions{}), ErrBadRequest},
+		"an invalid spec":    {c.Apply(t.Context(), appspec.Spec{Name: "A"}, ApplyOptions{}), ErrBadRequest},
 		"an invalid address": {func() error { _, err := c.Join(t.Context(), "x", "t"); return err }(), ErrBadRequest},
 		"logs of no service": {c.Logs(t.Context(), LogQuery{Service: "none"}, io.Discard), fsm.ErrNoSuchService},
 	} {

@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // DeadlineRequest renews or clears the deadline of an 'apply --atomic'. fsm.SetAtomicDeadline explains its fields.
 type DeadlineRequest struct {
-	Base  uint64       `json:"base"`
-	Wait  fsm.Duration `json:"wait,omitempty"`
-	Clear bool         `json:"clear,omitempty"`
+	Base  uint64           `json:"base"`
+	Wait  appspec.Duration `json:"wait,omitempty"`
+	Clear bool             `json:"clear,omitempty"`
 }
 
 func (s *Server) setDeadline(w http.ResponseWriter, r *http.Request, req DeadlineRequest) {

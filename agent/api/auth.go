@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // AdmitRequest is a node's request to join the cluster.
@@ -251,7 +252,7 @@ func (s *Server) newToken(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case err != nil:
 	case ttl < time.Second || ttl > maxTokenTTL:
-		err = fmt.Errorf("%w: invalid ttl %s: expected 1s to %s, for example 1h", ErrBadRequest, fsm.FormatDuration(ttl), fsm.FormatDuration(maxTokenTTL))
+		err = fmt.Errorf("%w: invalid ttl %s: expected 1s to %s, for example 1h", ErrBadRequest, appspec.FormatDuration(ttl), appspec.FormatDuration(maxTokenTTL))
 	case o.Uses < 1 || o.Uses > maxTokenUses:
 		err = fmt.Errorf("%w: invalid number of uses %d: expected 1 to %d", ErrBadRequest, o.Uses, maxTokenUses)
 	}
@@ -278,7 +279,7 @@ func (s *Server) grant(w http.ResponseWriter, r *http.Request) {
 	case !o.Role.Valid():
 		err = fmt.Errorf("%w: invalid role %q: expected read, deploy or admin", ErrBadRequest, o.Role)
 	case ttl < time.Minute || ttl > maxGrantTTL:
-		err = fmt.Errorf("%w: invalid ttl %s: expected 1m to %s, for example 30d", ErrBadRequest, fsm.FormatDuration(ttl), fsm.FormatDuration(maxGrantTTL))
+		err = fmt.Errorf("%w: invalid ttl %s: expected 1m to %s, for example 30d", ErrBadRequest, appspec.FormatDuration(ttl), appspec.FormatDuration(maxGrantTTL))
 	}
 	if err != nil {
 		writeError(w, err)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // This checks every route against every kind of caller.
@@ -332,8 +333,8 @@ func (*fakeNode) RotateGossip(context.Context, string) error   { return ErrNotMe
 func (*fakeNode) RotateCA(context.Context, string, crypto.PublicKey) (Rotated, error) {
 	return Rotated{}, ErrNotMember
 }
-func (*fakeNode) Seal(s fsm.Spec) (fsm.Spec, error)      { return s, nil }
-func (*fakeNode) TakeVote(context.Context, string) error { return ErrNoLeader }
+func (*fakeNode) Seal(s appspec.Spec) (appspec.Spec, error) { return s, nil }
+func (*fakeNode) TakeVote(context.Context, string) error    { return ErrNoLeader }
 
 // A page that uses DNS rebinding cannot read anything.
 func TestRequireDirectHost(t *testing.T) {

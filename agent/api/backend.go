@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Backend is what the server needs from its node. A field must be set if a route that uses it can
@@ -210,7 +211,7 @@ type KeyManager interface {
 	// RotateGossip starts a gossip key rotation, which the leader completes.
 	RotateGossip(ctx context.Context, by string) error
 	// Seal encrypts the secret values of a spec, and verifies those that are already sealed.
-	Seal(s fsm.Spec) (fsm.Spec, error)
+	Seal(s appspec.Spec) (appspec.Spec, error)
 }
 
 // CertificateService prepares the commands that store TLS certificates and ACME accounts.
@@ -226,7 +227,7 @@ type CertificateService interface {
 type ImageResolver interface {
 	// Image resolves the image of a spec; the result is empty if the image is unknown. A digest from
 	// an earlier plan is used as is.
-	Image(ctx context.Context, s fsm.Spec, digest string) (ResolvedImage, error)
+	Image(ctx context.Context, s appspec.Spec, digest string) (ResolvedImage, error)
 	// Login verifies registry credentials and seals the password.
 	Login(ctx context.Context, host, user, password string) (fsm.PutRegistry, error)
 }

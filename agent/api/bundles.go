@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"net/url"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // BundleStore keeps the content of the bundles that specs refer to.
@@ -49,7 +49,7 @@ func (s *Server) fetchNodeBundle(w http.ResponseWriter, r *http.Request) {
 
 func bundleDigest(r *http.Request) (string, error) {
 	digest := r.PathValue("digest")
-	if !fsm.IsBundleDigest(digest) {
+	if !appspec.IsBundleDigest(digest) {
 		return "", fmt.Errorf("%w: invalid digest %.80q: expected sha256: and 64 hexadecimal digits", ErrBadRequest, digest)
 	}
 	return digest, nil
@@ -97,8 +97,8 @@ func (s *Server) sendBundle(w http.ResponseWriter, r *http.Request) {
 }
 
 // checkBundles refuses a spec whose containers could not start because a bundle is missing.
-func (s *Server) checkBundles(r *http.Request, spec fsm.Spec) error {
-	if s.view().AtLevel() < fsm.ComposeLevel {
+func (s *Server) checkBundles(r *http.Request, spec appspec.Spec) error {
+	if s.view().AtLevel() < appspec.ComposeLevel {
 		return nil // the proposal is refused for its level
 	}
 	for _, b := range spec.Bundles {

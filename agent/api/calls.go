@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Call says that the containers of one service have called another by name, or have tried to.
@@ -66,7 +67,7 @@ func judgeCalls(v *fsm.State, all Calls) Calls {
 			if !v.MayCall(c.CallerProject, &callee.Spec) {
 				entry := c.CallerProject
 				if p, _ := v.Project(entry); p.Preview.NameWasListed {
-					entry = fsm.PreviewsPrefix + p.Preview.Parent
+					entry = appspec.PreviewsPrefix + p.Preview.Parent
 				}
 				c.Allow = "shared_with: [" + strings.Join(append(slices.Clone(callee.Spec.SharedWith), entry), ", ") + "]"
 			}

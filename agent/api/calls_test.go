@@ -7,13 +7,14 @@ import (
 
 	"orch/agent/api/plan"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestIsolationPlanMergesTheCallsOfAllNodes(t *testing.T) {
 	v := &fsm.State{Level: fsm.ProjectLevel}
-	for _, spec := range []fsm.Spec{
+	for _, spec := range []appspec.Spec{
 		{Name: "db", Project: "shop", Private: true, SharedWith: []string{"reports"}},
-		{Name: "web", Project: "shop", Hosts: []string{"shop.example"}, Ports: []fsm.PublishedPort{{Public: 2222, Container: 22}}},
+		{Name: "web", Project: "shop", Hosts: []string{"shop.example"}, Ports: []appspec.PublishedPort{{Public: 2222, Container: 22}}},
 		{Name: "mail", Project: "blog", Private: true},
 	} {
 		v = plan.StateWithSpec(v, spec.WithDefaults())

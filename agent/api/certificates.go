@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // ACMEAccount is a user's choice of ACME server and account.
@@ -124,7 +125,7 @@ func certificateEntries(v *fsm.State, ordered []string) (out []fsm.Certificate) 
 func uncoveredHosts(v *fsm.State) (names []string) {
 	for _, s := range v.Services {
 		for _, host := range s.Spec.Hosts {
-			name := fsm.NormalHost(host)
+			name := appspec.NormalHost(host)
 			if !s.Removing && !slices.ContainsFunc(v.Certificates, func(c fsm.Certificate) bool { return c.Covers(name) }) {
 				names = append(names, name)
 			}
@@ -228,14 +229,14 @@ func (s *Server) orderCertificate(w http.ResponseWriter, r *http.Request) {
 	if err == nil && s.view().ACME.Directory == "" {
 		err = fmt.Errorf("%w: no ACME server is configured: run 'orchctl cert auto letsencrypt' first", ErrBadRequest)
 	}
-	if err == nil && !fsm.ValidHost(body.Name) {
+	if err == nil && !appspec.ValidHost(body.Name) {
 		err = fmt.Errorf("%w: invalid certificate name %q: expected a host name such as www.example.com", ErrBadRequest, body.Name)
 	}
 	if err != nil {
 		writeError(w, err)
 		return
 	}
-	s.proposeAndReply(w, r, fsm.RequestCertificate{Name: fsm.NormalHost(body.Name), By: s.callerName(r)})
+	s.proposeAndReply(w, r, fsm.RequestCertificate{Name: appspec.NormalHost(body.Name), By: s.callerName(r)})
 }
 
 func (s *Server) removeCertificate(w http.ResponseWriter, r *http.Request) {
@@ -252,7 +253,7 @@ func (s *Server) removeCertificate(w http.ResponseWriter, r *http.Request) {
 // them.
 func findCertificateToRemove(v *fsm.State, names []string) ([]string, error) {
 	for i := range names {
-		names[i] = fsm.NormalHost(names[i])
+		names[i] = appspec.NormalHost(names[i])
 	}
 	slices.Sort(names)
 
@@ -279,7 +280,7 @@ func findCertificateToRemove(v *fsm.State, names []string) ([]string, error) {
 
 	if !exact.Own && v.ACME.Directory != "" && (!strings.HasPrefix(names[0], "*") || v.DNS.Login.Covers(names[0])) {
 		for _, s := range v.Services {
-			if !s.Removing && slices.ContainsFunc(s.Spec.Hosts, func(h string) bool { return fsm.NormalHost(h) == names[0] }) {
+			if !s.Removing && slices.ContainsFunc(s.Spec.Hosts, func(h string) bool { return appspec.NormalHost(h) == names[0] }) {
 				return nil, fmt.Errorf("%w: service %s has the host %s, so a new certificate would be ordered: remove the name from its hosts, or upload your own certificate",
 					ErrBadRequest, s.Name, names[0])
 			}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // stateWithCertificates returns a state with a certificate of each kind, and names that have none.
@@ -15,7 +16,7 @@ func stateWithCertificates(now time.Time) *fsm.State {
 	}
 	return &fsm.State{
 		Level: fsm.NewestLevel, ACME: fsm.ACME{Directory: "https://acme.example/dir", Key: "sealed:00"},
-		Services: []fsm.Service{{Name: "shop", Spec: fsm.Spec{Hosts: []string{"a.example", "b.example", "new.example", "*.new.example", "own.example"}}}},
+		Services: []fsm.Service{{Name: "shop", Spec: appspec.Spec{Hosts: []string{"a.example", "b.example", "new.example", "*.new.example", "own.example"}}}},
 		Certificates: []fsm.Certificate{
 			{Names: []string{"*.own.example", "own.example"}, Own: true, Pair: pair(time.Hour)},
 			{Names: []string{"a.example"}, Pair: pair(90 * time.Hour)},

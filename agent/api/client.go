@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Client calls the API of one node.
@@ -342,7 +343,7 @@ func (c *Client) Suspect(ctx context.Context, r RowRef) error {
 }
 
 // Spec returns the spec of one revision of a service; 0 selects the newest.
-func (c *Client) Spec(ctx context.Context, service string, revision uint64) (s fsm.Spec, err error) {
+func (c *Client) Spec(ctx context.Context, service string, revision uint64) (s appspec.Spec, err error) {
 	path := "/v1/services/" + url.PathEscape(service)
 	if revision != 0 {
 		path += "?revision=" + strconv.FormatUint(revision, 10)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // ApplyOptions control how a spec is applied.
@@ -73,19 +74,19 @@ func (o ApplyOptions) query() url.Values {
 }
 
 // Apply creates or updates a service.
-func (c *Client) Apply(ctx context.Context, s fsm.Spec, o ApplyOptions) error {
+func (c *Client) Apply(ctx context.Context, s appspec.Spec, o ApplyOptions) error {
 	_, err := c.sendSpec(ctx, "/v1/services", s, o, nil)
 	return err
 }
 
 // Plan returns what applying a spec would do.
-func (c *Client) Plan(ctx context.Context, s fsm.Spec, o ApplyOptions) (Plan, error) {
+func (c *Client) Plan(ctx context.Context, s appspec.Spec, o ApplyOptions) (Plan, error) {
 	p, err := c.PlanWithImage(ctx, s, o)
 	return p.Plan, err
 }
 
 // PlanWithImage is Plan for a caller that goes on to apply the spec.
-func (c *Client) PlanWithImage(ctx context.Context, s fsm.Spec, o ApplyOptions) (p PlanWithImage, err error) {
+func (c *Client) PlanWithImage(ctx context.Context, s appspec.Spec, o ApplyOptions) (p PlanWithImage, err error) {
 	if o.OwnVolumes != "" { // a node refuses thousands of them in the query before it reads the spec
 		if err := checkSubmittedSize(s); err != nil {
 			return p, err
@@ -99,13 +100,13 @@ func (c *Client) PlanWithImage(ctx context.Context, s fsm.Spec, o ApplyOptions) 
 
 // CheckTogether returns the error that a conflict between specs would cause if they were applied in
 // order.
-func (c *Client) CheckTogether(ctx context.Context, specs []fsm.Spec) error {
+func (c *Client) CheckTogether(ctx context.Context, specs []appspec.Spec) error {
 	return c.check(ctx, specs, nil, nil)
 }
 
 // BackupLosses says which protection volumes lose if specs are applied and services removed. Single
 // plans cannot tell for a volume that several of them mount.
-func (c *Client) BackupLosses(ctx context.Context, specs []fsm.Spec, removed []string) ([]string, error) {
+func (c *Client) BackupLosses(ctx context.Context, specs []appspec.Spec, removed []string) ([]string, error) {
 	var result checkResult
 	err := c.check(ctx, specs, url.Values{"remove": removed}, &result)
 	return result.BackupLosses, err

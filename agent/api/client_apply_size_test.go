@@ -6,15 +6,15 @@ import (
 	"strings"
 	"testing"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestPlanOfThousandsOfVolumesBlamesTheSize(t *testing.T) {
-	spec := fsm.Spec{Name: "web", Image: "web"}
+	spec := appspec.Spec{Name: "web", Image: "web"}
 	var names []string
 	for i := range 9000 {
 		names = append(names, fmt.Sprint("volume-", i))
-		spec.Volumes = append(spec.Volumes, fsm.Volume{Name: names[i], Target: "/" + names[i]})
+		spec.Volumes = append(spec.Volumes, appspec.Volume{Name: names[i], Target: "/" + names[i]})
 	}
 
 	client := NewClient(t.TempDir()+"/no-node", nil)

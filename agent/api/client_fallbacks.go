@@ -13,6 +13,7 @@ import (
 
 	"orch/agent/api/plan"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // This file adapts the client's requests to a cluster that has not finished an upgrade, so that the same file
@@ -20,8 +21,8 @@ import (
 
 // sendSpec posts a spec. If the cluster is too old for it, it posts the fallbacks, and returns notes
 // on what they omit.
-func (c *Client) sendSpec(ctx context.Context, path string, spec fsm.Spec, o ApplyOptions, out any) (notes []string, err error) {
-	post := func(spec fsm.Spec) error {
+func (c *Client) sendSpec(ctx context.Context, path string, spec appspec.Spec, o ApplyOptions, out any) (notes []string, err error) {
+	post := func(spec appspec.Spec) error {
 		q := o.query()
 		encodeSource(q, spec)
 		return c.call(ctx, http.MethodPost, path+"?"+q.Encode(), spec, out)
@@ -46,16 +47,16 @@ func (c *Client) sendSpec(ctx context.Context, path string, spec fsm.Spec, o App
 
 // fallback is a spec without some keys, and the plan's notes on them.
 type fallback struct {
-	spec  fsm.Spec
+	spec  appspec.Spec
 	notes []string
 }
 
 // fallbacksFor returns what to send, in turn, to a cluster at a level that has refused spec. Each
 // omits more than the one before. A Compose file that an earlier release accepted keeps working, and
 // so do the specs that orch ships.
-func fallbacksFor(spec fsm.Spec, level int) (list []fallback) {
+func fallbacksFor(spec appspec.Spec, level int) (list []fallback) {
 	var notes []string
-	if level < fsm.VolumeLevel && (spec.HasScope(fsm.ScopeCluster) || spec.HasScope(fsm.ScopeNode)) {
+	if level < fsm.VolumeLevel && (spec.HasScope(appspec.ScopeCluster) || spec.HasScope(appspec.ScopeNode)) {
 		spec, notes = withoutScopes(spec, level), []string{"scope is ignored because the cluster has not finished its upgrade: each node has its own directory. " + applyAgain}
 		list = append(list, fallback{spec, notes})
 	}
@@ -67,15 +68,15 @@ func fallbacksFor(spec fsm.Spec, level int) (list []fallback) {
 		spec, notes = withoutRestoreHints(spec), append(notes, "backup.restore_hint is ignored because the cluster has not finished its upgrade. "+applyAgain)
 		list = append(list, fallback{spec, notes})
 	}
-	if level < fsm.ContainerOptionsLevel && spec.Source.Compose && hasOptions(spec) {
+	if level < appspec.ContainerOptionsLevel && spec.Source.Compose && hasOptions(spec) {
 		list = append(list, fallback{withoutOptions(spec), append([]string{optionsIgnored}, notes...)})
 	}
 	return list
 }
 
-func hasRestoreHint(v fsm.Volume) bool { return v.Backup != nil && v.Backup.RestoreHint != "" }
+func hasRestoreHint(v appspec.Volume) bool { return v.Backup != nil && v.Backup.RestoreHint != "" }
 
-func withoutRestoreHints(spec fsm.Spec) fsm.Spec {
+func withoutRestoreHints(spec appspec.Spec) appspec.Spec {
 	spec.Volumes = slices.Clone(spec.Volumes)
 	for i, v := range spec.Volumes {
 		if hasRestoreHint(v) {
@@ -91,14 +92,14 @@ const (
 	optionsIgnored = "hostname, init, shm_size, ulimits and file modes are ignored because the cluster has not finished its upgrade. " + applyAgain
 )
 
-func hasOptions(spec fsm.Spec) bool {
+func hasOptions(spec appspec.Spec) bool {
 	hasContainerOption := spec.Hostname != "" || spec.Init != nil || spec.ShmSize != "" || len(spec.Ulimits) > 0
-	hasFileMode := slices.ContainsFunc(spec.Files, func(f fsm.File) bool { return f.Mode != "" })
+	hasFileMode := slices.ContainsFunc(spec.Files, func(f appspec.File) bool { return f.Mode != "" })
 	return hasContainerOption || hasFileMode
 }
 
 // withoutOptions removes the keys of a Compose file that earlier releases ignored.
-func withoutOptions(spec fsm.Spec) fsm.Spec {
+func withoutOptions(spec appspec.Spec) appspec.Spec {
 	spec.Hostname = ""
 	spec.Init = nil
 	spec.ShmSize = ""
@@ -114,13 +115,13 @@ func withoutOptions(spec fsm.Spec) fsm.Spec {
 const ifLostLevel = 4
 
 // withoutScopes returns the closest spec that a cluster below fsm.VolumeLevel accepts.
-func withoutScopes(spec fsm.Spec, level int) fsm.Spec {
+func withoutScopes(spec appspec.Spec, level int) appspec.Spec {
 	spec.Volumes = slices.Clone(spec.Volumes)
 	for i, x := range spec.Volumes {
 		switch {
-		case x.Scope == fsm.ScopeNode && level >= ifLostLevel:
-			spec.Volumes[i].Scope, spec.Volumes[i].IfLost = "", fsm.IfLostBegin
-		case x.Scope == fsm.ScopeNode, x.Scope == fsm.ScopeCluster:
+		case x.Scope == appspec.ScopeNode && level >= ifLostLevel:
+			spec.Volumes[i].Scope, spec.Volumes[i].IfLost = "", appspec.IfLostBegin
+		case x.Scope == appspec.ScopeNode, x.Scope == appspec.ScopeCluster:
 			spec.Volumes[i].Scope, spec.Source.DefaultScale = "", false
 		}
 	}
@@ -128,7 +129,7 @@ func withoutScopes(spec fsm.Spec, level int) fsm.Spec {
 }
 
 // check posts specs to be checked together.
-func (c *Client) check(ctx context.Context, specs []fsm.Spec, parameters url.Values, result any) error {
+func (c *Client) check(ctx context.Context, specs []appspec.Spec, parameters url.Values, result any) error {
 	list := make([]checkedSpec, len(specs))
 	for i, spec := range specs {
 		whole, _ := json.Marshal(spec)                                      // the call reports what cannot be encoded
@@ -144,7 +145,7 @@ func (c *Client) check(ctx context.Context, specs []fsm.Spec, parameters url.Val
 }
 
 // encodeSource puts the source of a spec into the query, because the body has only the keys of a spec file.
-func encodeSource(q url.Values, spec fsm.Spec) {
+func encodeSource(q url.Values, spec appspec.Spec) {
 	if spec.Source.DefaultScale && spec.Scale.Max == plan.DefaultMax(spec) {
 		q.Set("default_scale", "1")
 	}
@@ -168,13 +169,13 @@ func encodeSource(q url.Values, spec fsm.Spec) {
 	}
 }
 
-func decodeSource(q url.Values) fsm.SpecSource {
-	return fsm.SpecSource{
+func decodeSource(q url.Values) appspec.SpecSource {
+	return appspec.SpecSource{
 		DefaultScale:  q.Get("default_scale") == "1",
 		DefaultTarget: q.Get("default_target") == "1",
 		Compose:       q.Get("compose") == "1",
 		DataFrom:      q.Get("data_from"),
-		Marks: fsm.SpecMarks{
+		Marks: appspec.SpecMarks{
 			Compose: q.Get("mark_compose") == "1", GuessedCheck: q.Get("mark_guessed_check") == "1",
 			AllowsWorker: q.Get("mark_allows_worker") == "1",
 		},

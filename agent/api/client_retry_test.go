@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/memnet"
 )
 
@@ -64,7 +65,7 @@ func startScriptedNode(t *testing.T, sequence *Sequence, script ...error) *scrip
 }
 
 func applyWith(o ApplyOptions) func(context.Context, *Client) error {
-	return func(ctx context.Context, c *Client) error { return c.Apply(ctx, fsm.Spec{Name: "web"}, o) }
+	return func(ctx context.Context, c *Client) error { return c.Apply(ctx, appspec.Spec{Name: "web"}, o) }
 }
 
 func TestSequenceRepeatsOnlyWhatCannotTakeEffectTwice(t *testing.T) {

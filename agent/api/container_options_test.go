@@ -9,9 +9,10 @@ import (
 
 	"orch/agent/api/specfile"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
-func parseWeb(t *testing.T, keys string, compose bool) fsm.Spec {
+func parseWeb(t *testing.T, keys string, compose bool) appspec.Spec {
 	t.Helper()
 	specs, err := specfile.Parse("web.yaml", []byte("name: web\nimage: web:1\nroutes: [/web]\n"+keys))
 	if err != nil {
@@ -28,7 +29,7 @@ func raiseLevel(t *testing.T, n *fakeNode, level int) {
 	}
 }
 
-func wantNoChange(t *testing.T, c *Client, what string, spec fsm.Spec) {
+func wantNoChange(t *testing.T, c *Client, what string, spec appspec.Spec) {
 	t.Helper()
 	if p, err := c.Plan(t.Context(), spec, ApplyOptions{}); err != nil || !p.Idle() {
 		t.Errorf("%s: changes %+v, %v; want none", what, p.Changes, err)
@@ -37,7 +38,7 @@ func wantNoChange(t *testing.T, c *Client, what string, spec fsm.Spec) {
 
 // applyWeb applies a spec, checks that neither it nor the output of get is a change afterwards,
 // and describes container 2.
-func applyWeb(t *testing.T, n *fakeNode, c *Client, spec fsm.Spec, o ApplyOptions) string {
+func applyWeb(t *testing.T, n *fakeNode, c *Client, spec appspec.Spec, o ApplyOptions) string {
 	t.Helper()
 	if err := c.Apply(t.Context(), spec, o); err != nil {
 		t.Fatal(err)
@@ -84,7 +85,7 @@ func TestOnlyNewServicesGetHostnameAndInit(t *testing.T) {
 			if tc.existing {
 				applyWeb(t, n, c, parseWeb(t, "", tc.compose), ApplyOptions{})
 			}
-			raiseLevel(t, n, fsm.ContainerOptionsLevel)
+			raiseLevel(t, n, appspec.ContainerOptionsLevel)
 			if tc.existing {
 				wantNoChange(t, c, "the file from before the upgrade", parseWeb(t, "", tc.compose))
 				wantNoChange(t, c, "init: false", parseWeb(t, "init: false", tc.compose))
@@ -99,9 +100,9 @@ func TestOnlyNewServicesGetHostnameAndInit(t *testing.T) {
 }
 
 func TestRestoredServiceKeepsItsDefaults(t *testing.T) {
-	for level, want := range map[int]string{0: "hostname= init=false", fsm.ContainerOptionsLevel: "hostname=web-2 init=true"} {
+	for level, want := range map[int]string{0: "hostname= init=false", appspec.ContainerOptionsLevel: "hostname=web-2 init=true"} {
 		n, c := atVolumeLevel(t)
-		raiseLevel(t, n, fsm.ContainerOptionsLevel)
+		raiseLevel(t, n, appspec.ContainerOptionsLevel)
 		spec := parseWeb(t, "", false)
 		spec.DefaultsLevel = level
 		if got := applyWeb(t, n, c, spec, ApplyOptions{Shadowed: true}); got != want {
@@ -127,7 +128,7 @@ func TestContainerOptionsNeedTheirLevel(t *testing.T) {
 
 func TestEqualContainerOptionsAreNoChange(t *testing.T) {
 	n, c := atVolumeLevel(t)
-	raiseLevel(t, n, fsm.ContainerOptionsLevel)
+	raiseLevel(t, n, appspec.ContainerOptionsLevel)
 	const file = "user: app:www-data\nshm_size: %s\nulimits: {nofile: %s, core: 0, memlock: -1}\nfiles: [{target: /key, content: k, mode: %s}]"
 	applyWeb(t, n, c, parseWeb(t, fmt.Sprintf(file, "1g", "4096", "0640"), false), ApplyOptions{})
 	for _, values := range [][]any{{"1024MiB", "{soft: 4096, hard: 4096}", "0o640"}, {"1073741824", `"4096"`, `"640"`}} {

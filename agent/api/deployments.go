@@ -15,6 +15,7 @@ import (
 
 	"orch/agent/api/plan"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 var deploymentRoutes = []route{
@@ -135,20 +136,21 @@ func (s *Server) deploymentOf(r *http.Request) (request *fsm.DeploymentRequest, 
 type CheckpointRequest struct {
 	// Modes has the backup.checkpoint of the volumes that have a backup in the file that is being applied.
 	Modes map[string]string `json:"modes,omitempty"`
-	// Methods has the fsm.Backup.Method of each volume in that file, or "" for one without a backup.
+	// Methods has the appspec.Backup.Method of each volume in that file, or "" for one without a backup.
 	Methods map[string]string `json:"methods,omitempty"`
 	// Migrates is set if the apply runs a before command or a one-time service.
 	Migrates bool `json:"migrates,omitempty"`
 	// Commit and Services are those of the apply. They show whether it continues an interrupted one.
-	Commit   string       `json:"commit,omitempty"`
-	Services []string     `json:"services,omitempty"`
-	Timeout  fsm.Duration `json:"timeout,omitempty"` // for the copies
-	Dry      bool         `json:"dry,omitempty"`     // only plan
+	Commit   string           `json:"commit,omitempty"`
+	Services []string         `json:"services,omitempty"`
+	Timeout  appspec.Duration `json:"timeout,omitempty"` // for the copies
+	Dry      bool             `json:"dry,omitempty"`     // only plan
 }
 
 func (s *Server) beginCheckpoint(w http.ResponseWriter, r *http.Request, req CheckpointRequest) {
 	for volume, mode := range req.Modes {
-		if !slices.Contains([]string{"", fsm.CheckpointAuto, fsm.CheckpointRequired, fsm.CheckpointOff}, mode) {
+		if !slices.Contains([]string{"", appspec.CheckpointAuto, appspec.CheckpointRequired, appspec.CheckpointOff},
+			mode) {
 			writeError(w, fmt.Errorf(`%w: modes: expected "auto", "required" or "off" for volume %.80q, got %.80q`,
 				ErrBadRequest, volume, mode))
 			return
@@ -156,7 +158,7 @@ func (s *Server) beginCheckpoint(w http.ResponseWriter, r *http.Request, req Che
 	}
 
 	for volume, method := range req.Methods {
-		if !slices.Contains([]string{"", fsm.QuiescePause, fsm.QuiesceStop, fsm.StandbyDump}, method) {
+		if !slices.Contains([]string{"", appspec.QuiescePause, appspec.QuiesceStop, appspec.StandbyDump}, method) {
 			writeError(w, fmt.Errorf(`%w: methods: expected "pause", "stop", "dump" or "" for volume %.80q, got %.80q`,
 				ErrBadRequest, volume, method))
 			return

@@ -14,6 +14,7 @@ import (
 
 	"orch/agent/api/plan/shoptest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // shopServer serves a shop that also has the project prod.
@@ -27,7 +28,7 @@ type shopServer struct {
 // startShop calls as a user with a role, who is scoped to shop.
 func startShop(t *testing.T, role fsm.Role) *shopServer {
 	s := &shopServer{Shop: shoptest.New(t), caller: Identity{Name: "ci", Role: role, Projects: "shop"}}
-	prod := fsm.Spec{Name: "prod-web", Image: "prod", Project: "prod", Private: true}.WithDefaults()
+	prod := appspec.Spec{Name: "prod-web", Image: "prod", Project: "prod", Private: true}.WithDefaults()
 	s.Do(fsm.PutService{Spec: prod}, fsm.PutProject{Name: "shop", Isolated: true, Base: s.View().Projects[0].Index},
 		fsm.Grant{Person: fsm.User{Name: "ci", Role: role, Key: "k", Projects: "shop"}})
 	n := &fakeNode{Store: s.Store, isLeader: true}
@@ -68,7 +69,7 @@ func (s *shopServer) applyWeb(t *testing.T, image string, r fsm.DeploymentReques
 func TestScopedDeployerDeploysAndRollsBack(t *testing.T) {
 	s, ctx := startShop(t, fsm.RoleDeploy), t.Context()
 	before := s.View()
-	request := CheckpointRequest{Timeout: fsm.Duration(time.Minute), Dry: true}
+	request := CheckpointRequest{Timeout: appspec.Duration(time.Minute), Dry: true}
 	if p, err := s.BeginCheckpoint(ctx, "shop", request); err != nil || len(p.Volumes) != 1 || s.View() != before {
 		t.Fatalf("dry checkpoint = %+v, %v; want volume data, and no change", p, err)
 	}
@@ -179,14 +180,14 @@ func TestScopedUserCannotTellAnotherProjectFromNone(t *testing.T) {
 }
 
 func TestScopedUserCannotReturnToWhatTheyCouldNotApply(t *testing.T) {
-	for name, edit := range map[string]func(*fsm.Spec){
-		"a host path": func(spec *fsm.Spec) { spec.Mounts = []fsm.Mount{{Source: "/srv", Target: "/srv"}} },
-		"another project's volume": func(spec *fsm.Spec) {
-			spec.Volumes = []fsm.Volume{{Name: "files", Target: "/files", Scope: fsm.ScopeCluster}}
+	for name, edit := range map[string]func(*appspec.Spec){
+		"a host path": func(spec *appspec.Spec) { spec.Mounts = []appspec.Mount{{Source: "/srv", Target: "/srv"}} },
+		"another project's volume": func(spec *appspec.Spec) {
+			spec.Volumes = []appspec.Volume{{Name: "files", Target: "/files", Scope: appspec.ScopeCluster}}
 		},
 	} {
 		s, web := startShop(t, fsm.RoleAdmin), shoptest.Spec("web", "web:2")
-		owner := shoptest.Spec("prod-files", "prod", fsm.Volume{Name: "files"})
+		owner := shoptest.Spec("prod-files", "prod", appspec.Volume{Name: "files"})
 		owner.Project = "prod"
 		edit(&web)
 		s.Do(fsm.PutService{Spec: owner}, fsm.PutService{Spec: web, Share: true})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // maxDrainDeadline is the longest that a drain may take: a day of maintenance.
@@ -29,7 +30,7 @@ func (s *Server) drainNode(w http.ResponseWriter, r *http.Request) {
 	err := readJSON(w, r, &body)
 	within := time.Duration(body.DeadlineMS) * time.Millisecond
 	if err == nil && (body.DeadlineMS < 1 || within > maxDrainDeadline) {
-		err = fmt.Errorf("%w: invalid deadline %s: expected 1ms to %s, for example 10m", ErrBadRequest, fsm.FormatDuration(within), fsm.FormatDuration(maxDrainDeadline))
+		err = fmt.Errorf("%w: invalid deadline %s: expected 1ms to %s, for example 10m", ErrBadRequest, appspec.FormatDuration(within), appspec.FormatDuration(maxDrainDeadline))
 	}
 
 	id := r.PathValue("id")

@@ -14,10 +14,11 @@ import (
 	"orch/agent/api/plan"
 	"orch/agent/api/scope"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // putCommand builds the command that applies a spec. A plan checks the same command.
-func (s *Server) putCommand(r *http.Request, spec fsm.Spec, image fsm.Image, base uint64) fsm.PutService {
+func (s *Server) putCommand(r *http.Request, spec appspec.Spec, image fsm.Image, base uint64) fsm.PutService {
 	query, level := r.URL.Query(), s.view().AtLevel()
 	c := fsm.PutService{Spec: spec, Base: base, ImageID: image.ID, Fingerprint: image.Fingerprint, Digest: image.Digest,
 		By: s.callerName(r), Why: query.Get("why")}
@@ -73,8 +74,8 @@ func (s *Server) dryRun(ctx context.Context, v *fsm.State, c fsm.PutService) err
 
 // checkedSpec is one service in the body of POST /v1/check. Query has the parameters of a plan.
 type checkedSpec struct {
-	Spec  fsm.Spec `json:"spec"`
-	Query string   `json:"query,omitempty"`
+	Spec  appspec.Spec `json:"spec"`
+	Query string       `json:"query,omitempty"`
 }
 
 // checkTogether applies specs in order to a copy of the state. It finds conflicts between them,
@@ -131,7 +132,7 @@ func checkScopedSpecs(a scope.Access, list []checkedSpec) error {
 // padding stands for what a client has left out of a spec, which counts against the limits.
 var padding = strings.Repeat("x", fsm.MaxCommand)
 
-func (c checkedSpec) normalize(v *fsm.State) (fsm.Spec, error) {
+func (c checkedSpec) normalize(v *fsm.State) (appspec.Spec, error) {
 	query, err := url.ParseQuery(c.Query)
 	if err != nil {
 		return c.Spec, fmt.Errorf("%w: invalid query: %w", ErrBadRequest, err)

@@ -13,6 +13,7 @@ import (
 
 	"orch/agent/api/scope"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 var envRoutes = []route{
@@ -42,8 +43,8 @@ type EnvVariable struct {
 	By      string    `json:"by"`
 	At      time.Time `json:"at"`
 	// Attachment is set if the value is the URL of an attached database.
-	Attachment fsm.Attachment `json:"attachment,omitzero"`
-	Project    string         `json:"project,omitempty"`
+	Attachment appspec.Attachment `json:"attachment,omitzero"`
+	Project    string             `json:"project,omitempty"`
 	// Kept is set if it outlives its service, and Absent if that was removed or has not been applied yet.
 	Kept   bool `json:"kept,omitempty"`
 	Absent bool `json:"absent,omitempty"`
@@ -71,7 +72,7 @@ func (s *Server) listEnv(w http.ResponseWriter, r *http.Request) {
 		for name, v := range spec.EnvSet {
 			unconfirmed := v.Attachment.ScopedBy != "" && v.Attachment.ScopedBy != caller
 			if unconfirmed && !listsAll {
-				v.Attachment = fsm.Attachment{} // a client that ignores Unconfirmed would give it the next password
+				v.Attachment = appspec.Attachment{} // a client that ignores Unconfirmed would give it the next password
 			}
 			list = append(list, EnvVariable{Name: name, Service: spec.Name, By: v.By, At: time.UnixMilli(v.At).UTC(),
 				Attachment: v.Attachment, Project: spec.Project, Kept: kept, Absent: holder.isAbsent(),
@@ -113,9 +114,9 @@ type EnvRequest struct {
 	Why      string            `json:"why,omitempty"`
 	// Attachment is recorded with the only variable in Set. The request is then refused if a service has another
 	// value, unless that is in Replaces or attached to the same database.
-	Attachment fsm.Attachment `json:"attachment,omitzero"`
-	Replaces   []string       `json:"replaces,omitempty"`
-	Dry        bool           `json:"dry,omitempty"` // only check
+	Attachment appspec.Attachment `json:"attachment,omitzero"`
+	Replaces   []string           `json:"replaces,omitempty"`
+	Dry        bool               `json:"dry,omitempty"` // only check
 	// From is a service whose variables are copied, in place of Set and Unset.
 	From string `json:"from,omitempty"`
 	// Project makes the names mean that project's services, which may then be absent. It needs fsm.IntegrityLevel.
@@ -178,11 +179,11 @@ func (req EnvRequest) validate() error {
 	return fsm.CheckAttachment(req.Attachment)
 }
 
-func (req EnvRequest) attaches() bool { return req.Attachment != fsm.Attachment{} }
+func (req EnvRequest) attaches() bool { return req.Attachment != appspec.Attachment{} }
 
 // newAttachments returns what a request changes in the attachments of a spec. It refuses to replace a value that
 // may be the URL of another database.
-func (s *Server) newAttachments(spec fsm.Spec, req EnvRequest) (map[string]fsm.Attachment, error) {
+func (s *Server) newAttachments(spec appspec.Spec, req EnvRequest) (map[string]appspec.Attachment, error) {
 	name := req.names()[0]
 	plain, err := s.backend.Unsealer.Unseal(spec)
 	value, attached := plain.Environment()[name], spec.EnvSet[name].Attachment
@@ -192,7 +193,7 @@ func (s *Server) newAttachments(spec fsm.Spec, req EnvRequest) (map[string]fsm.A
 	case err != nil, attached == req.Attachment && value == req.Set[name]:
 		return nil, err
 	case value == "" || isSameDatabase:
-		return map[string]fsm.Attachment{name: req.Attachment}, nil
+		return map[string]appspec.Attachment{name: req.Attachment}, nil
 	}
 
 	remedy := "remove it from the service's file and apply that"

@@ -3,12 +3,12 @@ package api
 import (
 	"testing"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func attachToken(database, value string, edit ...func(*EnvRequest)) string {
 	req := EnvRequest{Services: []string{"prod-db"}, Set: map[string]string{"TOKEN": value},
-		Attachment: fsm.Attachment{Database: database, Driver: "node", RestoreHint: "orchctl restore {time}"}}
+		Attachment: appspec.Attachment{Database: database, Driver: "node", RestoreHint: "orchctl restore {time}"}}
 	for _, f := range edit {
 		f(&req)
 	}
@@ -28,7 +28,7 @@ func TestAttachmentIsListedUntilTheValueChanges(t *testing.T) {
 		`"attachment":{"database":"shop","driver":"node","restore_hint":"orchctl restore {time}"}`)
 	s.want("", attachToken("blog", "other"), "status 409", "another TOKEN than that of database blog")
 	s.want("", setToken("other", "prod-db"), `"revision":5,"changed":true`)
-	if got := s.spec("prod-db").EnvSet["TOKEN"].Attachment; got != (fsm.Attachment{}) {
+	if got := s.spec("prod-db").EnvSet["TOKEN"].Attachment; got != (appspec.Attachment{}) {
 		t.Errorf("attachment of another value = %+v, want none", got)
 	}
 }

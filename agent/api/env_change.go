@@ -11,6 +11,7 @@ import (
 
 	"orch/agent/api/scope"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // envHolder is where the variables of one service are: in the service, or with its project while it is absent.
@@ -21,7 +22,7 @@ type envHolder struct {
 
 func (h envHolder) isAbsent() bool { return h.kept.Project != "" }
 
-func (h envHolder) spec() fsm.Spec {
+func (h envHolder) spec() appspec.Spec {
 	if h.isAbsent() {
 		return h.kept.Spec()
 	}
@@ -67,13 +68,13 @@ type envEdit struct {
 	set    map[string]string // not sealed
 	unset  []string
 	// attachments are those of set that may change.
-	attachments map[string]fsm.Attachment
+	attachments map[string]appspec.Attachment
 }
 
 // editFrom returns an edit that sets the variables of a sealed spec, with their attachments.
-func (s *Server) editFrom(source fsm.Spec) (envEdit, error) {
-	plain, err := s.backend.Unsealer.Unseal(fsm.Spec{Name: source.Name, EnvSet: source.EnvSet})
-	edit := envEdit{set: plain.Environment(), attachments: map[string]fsm.Attachment{}}
+func (s *Server) editFrom(source appspec.Spec) (envEdit, error) {
+	plain, err := s.backend.Unsealer.Unseal(appspec.Spec{Name: source.Name, EnvSet: source.EnvSet})
+	edit := envEdit{set: plain.Environment(), attachments: map[string]appspec.Attachment{}}
 	for name, v := range source.EnvSet {
 		edit.attachments[name] = v.Attachment
 	}
@@ -111,11 +112,11 @@ func (s *Server) planEnv(ctx context.Context, v *fsm.State, c *fsm.SetEnv, edits
 }
 
 // editedSpec returns the sealed spec that an edit gives its service, if an apply of that spec would be allowed.
-func (s *Server) editedSpec(ctx context.Context, v *fsm.State, edit envEdit) (fsm.Spec, error) {
+func (s *Server) editedSpec(ctx context.Context, v *fsm.State, edit envEdit) (appspec.Spec, error) {
 	spec := edit.holder.spec()
 	spec.EnvSet = maps.Collect(maps.All(spec.EnvSet))
 	for name, value := range edit.set {
-		spec.EnvSet[name] = fsm.SetVariable{Value: value}
+		spec.EnvSet[name] = appspec.SetVariable{Value: value}
 	}
 
 	for _, name := range edit.unset {
@@ -139,12 +140,12 @@ func (s *Server) editedSpec(ctx context.Context, v *fsm.State, edit envEdit) (fs
 }
 
 // describe returns the response and the part of the command for an edit that results in a sealed spec.
-func (e envEdit) describe(spec fsm.Spec) (EnvChange, fsm.ServiceEnv) {
+func (e envEdit) describe(spec appspec.Spec) (EnvChange, fsm.ServiceEnv) {
 	change := EnvChange{Service: spec.Name}
-	part := fsm.ServiceEnv{Service: spec.Name, Values: fsm.Spec{EnvSet: spec.EnvSet}.Environment(),
-		Attachments: map[string]fsm.Attachment{}}
+	part := fsm.ServiceEnv{Service: spec.Name, Values: appspec.Spec{EnvSet: spec.EnvSet}.Environment(),
+		Attachments: map[string]appspec.Attachment{}}
 	before := e.holder.spec().EnvSet
-	inFile := fsm.Spec{Env: spec.Env, SecretEnv: spec.SecretEnv}.Environment()
+	inFile := appspec.Spec{Env: spec.Env, SecretEnv: spec.SecretEnv}.Environment()
 	for _, name := range slices.Concat(slices.Sorted(maps.Keys(e.set)), e.unset) {
 		if _, ok := inFile[name]; ok {
 			change.InFile = append(change.InFile, name)
@@ -154,7 +155,7 @@ func (e envEdit) describe(spec fsm.Spec) (EnvChange, fsm.ServiceEnv) {
 		value, has := part.Values[name]
 		staying := old.Attachment
 		if had != has || old.Value != value {
-			change.Changed, staying = true, fsm.Attachment{}
+			change.Changed, staying = true, appspec.Attachment{}
 		}
 		if attachment, attaches := e.attachments[name]; attaches && attachment != staying {
 			change.Changed, part.Attachments[name] = true, attachment

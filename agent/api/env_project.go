@@ -10,6 +10,7 @@ import (
 
 	"orch/agent/api/scope"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func withKeptEnv(next routeHandler) routeHandler {
@@ -42,7 +43,7 @@ func absentServices(v *fsm.State, project string) (list []AbsentService) {
 }
 
 // sealKeptEnv is sealSpec for the variables of an absent service, which has nothing else to check.
-func (s *Server) sealKeptEnv(ctx context.Context, spec fsm.Spec) (fsm.Spec, error) {
+func (s *Server) sealKeptEnv(ctx context.Context, spec appspec.Spec) (appspec.Spec, error) {
 	sealed, err := s.backend.Keys.Seal(spec)
 	if err != nil {
 		return sealed, err
@@ -52,7 +53,7 @@ func (s *Server) sealKeptEnv(ctx context.Context, spec fsm.Spec) (fsm.Spec, erro
 
 // unsealRenamedEnv unseals the kept variables in a resolved spec if they were sealed for another name, as when the
 // service returns with --separate.
-func (s *Server) unsealRenamedEnv(v *fsm.State, spec fsm.Spec) (fsm.Spec, error) {
+func (s *Server) unsealRenamedEnv(v *fsm.State, spec appspec.Spec) (appspec.Spec, error) {
 	kept, returns := v.ReturningEnv(spec)
 	if !returns || kept.Service == spec.Name {
 		return spec, nil
@@ -116,7 +117,7 @@ func (s *Server) undoEdits(v *fsm.State, undo fsm.EnvUndo) (edits []envEdit, err
 				"and the database no longer accepts the earlier one: change other variables with 'orchctl env set'",
 				fsm.ErrProjectConflict, undo.Project, replaced.NewPasswordOf)
 		}
-		edit, err := s.editFrom(fsm.Spec{Name: replaced.Service, EnvSet: replaced.Earlier})
+		edit, err := s.editFrom(appspec.Spec{Name: replaced.Service, EnvSet: replaced.Earlier})
 		if err != nil {
 			return nil, err
 		}
@@ -166,7 +167,7 @@ func (s *Server) restoreKeptEnv(w http.ResponseWriter, r *http.Request, saved fs
 			err = fsm.CheckAttachment(saved.Variables[name].Attachment)
 		}
 	}
-	var sealed fsm.Spec
+	var sealed appspec.Spec
 	if err == nil {
 		sealed, err = s.backend.Keys.Seal(saved.Spec())
 	}

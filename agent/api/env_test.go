@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const envValue = "hunter2-zq81"
@@ -15,7 +16,7 @@ const envValue = "hunter2-zq81"
 // readableKeys only marks a value as sealed, so that a response with a sealed value also shows it.
 type readableKeys struct{ KeyManager }
 
-func (readableKeys) Seal(s fsm.Spec) (fsm.Spec, error) {
+func (readableKeys) Seal(s appspec.Spec) (appspec.Spec, error) {
 	return s.MapSecrets(func(_, _, value string) (string, error) {
 		return s.Name + "=" + strings.TrimPrefix(value, s.Name+"="), nil
 	})
@@ -56,7 +57,7 @@ func (s envServer) want(who, request string, parts ...string) string {
 	return got
 }
 
-func (s envServer) spec(service string) fsm.Spec {
+func (s envServer) spec(service string) appspec.Spec {
 	sv, _ := s.View().Service(service)
 	return sv.Spec
 }
@@ -112,10 +113,10 @@ func TestApplyKeepsVariablesAndCannotSetThem(t *testing.T) {
 	s.wantToken("prod-db", envValue)
 	s.want("", setToken(envValue, "prod-db"), `"in_file":["TOKEN"]`)
 
-	spec.EnvSet = map[string]fsm.SetVariable{"TOKEN": {Value: "submitted"}}
+	spec.EnvSet = map[string]appspec.SetVariable{"TOKEN": {Value: "submitted"}}
 	s.want("", postJSON("/v1/services", spec), "status 200")
 	s.wantToken("prod-db", envValue)
-	s.want("", postJSON("/v1/services", fsm.Spec{Name: "new", Image: "new", Private: true, EnvSet: spec.EnvSet}),
+	s.want("", postJSON("/v1/services", appspec.Spec{Name: "new", Image: "new", Private: true, EnvSet: spec.EnvSet}),
 		"status 200")
 	s.wantToken("new", "")
 
@@ -128,9 +129,9 @@ func TestApplyKeepsVariablesAndCannotSetThem(t *testing.T) {
 }
 
 func TestScopedUserSetsOnlyWhatTheyCouldApply(t *testing.T) {
-	mounting := fsm.Spec{Name: "staging-agent", Image: "agent", Project: "staging", Private: true,
-		Mounts:    []fsm.Mount{{Source: "/srv", Target: "/srv"}},
-		Separated: fsm.Separated{Services: map[string]string{"agent": "staging-agent"}}}.WithDefaults()
+	mounting := appspec.Spec{Name: "staging-agent", Image: "agent", Project: "staging", Private: true,
+		Mounts:    []appspec.Mount{{Source: "/srv", Target: "/srv"}},
+		Separated: appspec.Separated{Services: map[string]string{"agent": "staging-agent"}}}.WithDefaults()
 	s := startEnvServer(t, startTwoProjects(t), fsm.PutService{Spec: mounting})
 	s.want("", setToken(envValue, "prod-db", "staging-agent"), "status 200")
 	before := s.View()
@@ -173,7 +174,7 @@ func TestInvalidVariablesAreRefusedWithoutTheirValues(t *testing.T) {
 
 func TestVariablesNeedLevel19(t *testing.T) {
 	s := startEnvServer(t, &fakeNode{Store: fsm.NewStore(), isLeader: true}, fsm.InitCluster{ClusterID: "c", Level: 18},
-		fsm.PutService{Spec: fsm.Spec{Name: "web", Image: "web"}.WithDefaults()})
+		fsm.PutService{Spec: appspec.Spec{Name: "web", Image: "web"}.WithDefaults()})
 	s.want("", setToken(envValue, "web"), "variables that are set by command", "orchctl upgrade")
 	s.wantToken("web", "")
 	s.want("", "GET /v1/env", "status 200 []")
@@ -181,8 +182,8 @@ func TestVariablesNeedLevel19(t *testing.T) {
 
 func TestPreviewCannotBeGivenItsParentsDatabase(t *testing.T) {
 	const url = "postgres://app:" + envValue + "@pg.example/shop"
-	parent := fsm.Spec{Name: "web", Project: "shop", EnvSet: map[string]fsm.SetVariable{"TOKEN": {Value: url}}}
-	preview := fsm.Spec{Name: "shop-a-web", Project: "shop-a", Image: "web", Private: true}.WithDefaults()
+	parent := appspec.Spec{Name: "web", Project: "shop", EnvSet: map[string]appspec.SetVariable{"TOKEN": {Value: url}}}
+	preview := appspec.Spec{Name: "shop-a-web", Project: "shop-a", Image: "web", Private: true}.WithDefaults()
 	v := &fsm.State{Level: fsm.NewestLevel,
 		Services: []fsm.Service{{Name: preview.Name, Spec: preview}, {Name: parent.Name, Spec: parent}},
 		Projects: []fsm.Project{{Name: "shop"}, {Name: "shop-a", Isolated: true, Preview: fsm.Preview{Parent: "shop"}}}}

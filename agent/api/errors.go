@@ -11,6 +11,7 @@ import (
 	"orch/agent/api/plan"
 	"orch/agent/api/scope"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Errors of the API itself. Those of the state machine are in package fsm.
@@ -163,7 +164,7 @@ func toAPIError(err error) (e *Error, status int) {
 	status = http.StatusInternalServerError
 
 	hint := "see the orchd log on this node for details"
-	if errors.As(err, new(fsm.SpecError)) {
+	if errors.As(err, new(appspec.SpecError)) {
 		err = fmt.Errorf("%w: %w", ErrBadRequest, err)
 	}
 

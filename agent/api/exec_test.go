@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Exec echoes its input and then prints the new terminal size. The command "wait" runs until the
@@ -96,7 +97,7 @@ func (n viewNode) View() *fsm.State { return n.view }
 
 func TestRunChecksItsRevision(t *testing.T) {
 	put := func(digest string) fsm.PutService {
-		spec := fsm.Spec{Name: "shop-web", Project: "shop", Image: "web:" + digest, Private: true}
+		spec := appspec.Spec{Name: "shop-web", Project: "shop", Image: "web:" + digest, Private: true}
 		return fsm.PutService{Spec: spec.WithDefaults(), Digest: digest}
 	}
 	loseImage := func(v *fsm.State) { v.Images[0].Copies = []fsm.ImageCopy{{Node: "n1"}} }

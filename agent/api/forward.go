@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // PortForwarder connects users to containers.
@@ -110,7 +111,7 @@ func (s *Server) dialAfterPause(ctx context.Context, to ContainerPort) (PortStre
 // health check is ready before it listens.
 func (s *Server) isStarting(v *fsm.State, to ContainerPort) bool {
 	sv, exists := v.Service(to.Service)
-	unchecked := exists && sv.Spec.HealthType() == fsm.HealthNone && to.Port == sv.Spec.ContainerPort && !sv.Stopped
+	unchecked := exists && sv.Spec.HealthType() == appspec.HealthNone && to.Port == sv.Spec.ContainerPort && !sv.Stopped
 	now := max(v.Stamp, s.backend.Status.Report().Now)
 	expected := to.Number == 0 && v.ExpectsContainer(sv)
 	return expected || slices.ContainsFunc(v.Rows(to.Service), func(row fsm.Container) bool {

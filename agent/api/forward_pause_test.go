@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // forwarderFunc reports only whether a container accepts a connection.
@@ -29,7 +30,7 @@ func TestForwardWaitsDuringAPlannedPause(t *testing.T) {
 		"declared port":   {port: 8000, healthyAfter: 20 * time.Second, want: 20 * time.Second},
 		"by number":       {number: 1, port: 8000, healthyAfter: 20 * time.Second, want: listensAfter},
 		"another port":    {port: 9000, healthyAfter: 20 * time.Second, want: listensAfter},
-		"no health check": {health: fsm.HealthNone, port: 8000, healthyAfter: 6 * time.Second, want: listensAfter},
+		"no health check": {health: appspec.HealthNone, port: 8000, healthyAfter: 6 * time.Second, want: listensAfter},
 		"never healthy":   {port: 8000, healthyAfter: time.Hour, want: forwardHold},
 		"no such number":  {number: 2, port: 8000, healthyAfter: time.Hour, err: fsm.ErrNoSuchRow},
 	} {
@@ -47,7 +48,7 @@ func TestForwardWaitsDuringAPlannedPause(t *testing.T) {
 				observe := func(generation uint64, phase fsm.Phase) fsm.Command {
 					return fsm.Observe{Node: "n1", Service: "db", Number: 1, Generation: generation, Phase: phase}
 				}
-				spec := fsm.Spec{Name: "db", Image: "db:1", Health: fsm.Health{Type: c.health}}.WithDefaults()
+				spec := appspec.Spec{Name: "db", Image: "db:1", Health: appspec.Health{Type: c.health}}.WithDefaults()
 				propose(fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel},
 					fsm.PutNode{Node: fsm.Node{ID: "n1", Addr: "10.0.0.1", RaftAddr: "r", APIAddr: "a"}},
 					fsm.PutService{Spec: spec},

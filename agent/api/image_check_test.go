@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // prunedEngine is a node that has lost its images, and has not noticed yet.
@@ -41,7 +42,7 @@ func TestRollbackChecksItsImageFirst(t *testing.T) {
 			}
 			commit(fsm.InitCluster{ClusterID: "c", Level: fsm.NewestLevel})
 			commit(fsm.PutNode{Node: fsm.Node{ID: "n1", APIAddr: "n1", RaftAddr: "n1"}})
-			spec := fsm.Spec{Name: "web", Project: "shop", Image: "web", Private: true}.WithDefaults()
+			spec := appspec.Spec{Name: "web", Project: "shop", Image: "web", Private: true}.WithDefaults()
 			for _, key := range []string{"sha256:a", "sha256:b"} {
 				request := &fsm.DeploymentRequest{ID: key, Command: fsm.CommandApply}
 				commit(fsm.PutService{Spec: spec, Digest: key, Deployment: request})

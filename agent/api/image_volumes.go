@@ -10,6 +10,7 @@ import (
 
 	"orch/agent/api/plan"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // imageVolumesTimeout is how long a plan waits for an image's configuration.
@@ -18,7 +19,7 @@ const imageVolumesTimeout = 10 * time.Second
 // planImage resolves the spec's image, and returns Plan.ImageVolumes and a note for each VOLUME that is
 // not backed by a volume of the spec.
 func (s *Server) planImage(
-	r *http.Request, submitted *fsm.Spec,
+	r *http.Request, submitted *appspec.Spec,
 ) (image ResolvedImage, unused, notes []string, err error) {
 	image, err = s.resolveImage(r, submitted)
 	spec := *submitted

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 type nodeWithImageVolumes struct {
@@ -21,7 +21,7 @@ func (n nodeWithImageVolumes) ImageVolumes(context.Context, string, ResolvedImag
 
 func TestPlanWarnsOfImageVolumes(t *testing.T) {
 	n, _ := startLeader(t)
-	spec := fsm.Spec{Name: "db", Image: "db:1", Volumes: []fsm.Volume{{Name: "db-data", Target: "/store"}}}.WithDefaults()
+	spec := appspec.Spec{Name: "db", Image: "db:1", Volumes: []appspec.Volume{{Name: "db-data", Target: "/store"}}}.WithDefaults()
 	for want, node := range map[string]nodeWithImageVolumes{
 		"volumes: [{name: db-data2, target: /logs}]": {fakeNode: n, paths: []string{"/logs", "/store/data"}},
 		"could not check whether db:1":               {fakeNode: n, err: errors.New("no response")},

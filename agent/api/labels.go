@@ -7,6 +7,7 @@ import (
 	"net/url"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Labels lists the labels to set on a node and to remove from it.
@@ -21,7 +22,7 @@ var labelRoutes = []route{
 
 func (s *Server) labelNode(w http.ResponseWriter, r *http.Request, l Labels) {
 	for k, v := range l.Set {
-		if !fsm.ValidLabel(k, v) {
+		if !appspec.ValidLabel(k, v) {
 			writeError(w, fmt.Errorf("%w: invalid label %s=%s: key and value must be at most 63 letters and digits, with . _ / - allowed in between, for example disk=ssd",
 				ErrBadRequest, k, v))
 			return

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The phases that only finished containers have in a Row.
@@ -177,7 +178,7 @@ func progressOf(v *fsm.State, sv fsm.Service, r fsm.Revision) (p RevisionProgres
 }
 
 // checkDependencies refuses a spec that would wait forever. A snapshot is restored as it is.
-func (s *Server) checkDependencies(r *http.Request, spec fsm.Spec) error {
+func (s *Server) checkDependencies(r *http.Request, spec appspec.Spec) error {
 	if r.URL.Query().Get("shadowed") == "1" {
 		return nil
 	}

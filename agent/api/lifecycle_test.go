@@ -5,10 +5,11 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestFinishedAndWaitingServicesAreShown(t *testing.T) {
-	service := func(spec fsm.Spec, finished ...fsm.FinishedContainer) fsm.Service {
+	service := func(spec appspec.Spec, finished ...fsm.FinishedContainer) fsm.Service {
 		spec = spec.WithDefaults()
 		r := fsm.Revision{Number: 1, Build: 1, Spec: spec, Outcome: fsm.Rolling}
 		if len(finished) > 0 && finished[0].Failed {
@@ -16,10 +17,10 @@ func TestFinishedAndWaitingServicesAreShown(t *testing.T) {
 		}
 		return fsm.Service{Name: spec.Name, Spec: spec, Revisions: []fsm.Revision{r}, Decision: fsm.Decision{Desired: 1}, Finished: finished}
 	}
-	v := &fsm.State{Level: fsm.ComposeLevel, Services: []fsm.Service{
-		service(fsm.Spec{Name: "app", DependsOn: map[string]string{"migrate": fsm.ConditionCompleted, "seed": fsm.ConditionCompleted}}),
-		service(fsm.Spec{Name: "migrate", RunOnce: true}, fsm.FinishedContainer{Build: 1, Number: 1, Node: "a", Failed: true, Reason: "exit code 3"}),
-		service(fsm.Spec{Name: "seed", RunOnce: true}, fsm.FinishedContainer{Build: 1, Number: 1, Node: "b", Reason: "exit code 0"}),
+	v := &fsm.State{Level: appspec.ComposeLevel, Services: []fsm.Service{
+		service(appspec.Spec{Name: "app", DependsOn: map[string]string{"migrate": appspec.ConditionCompleted, "seed": appspec.ConditionCompleted}}),
+		service(appspec.Spec{Name: "migrate", RunOnce: true}, fsm.FinishedContainer{Build: 1, Number: 1, Node: "a", Failed: true, Reason: "exit code 3"}),
+		service(appspec.Spec{Name: "seed", RunOnce: true}, fsm.FinishedContainer{Build: 1, Number: 1, Node: "b", Reason: "exit code 0"}),
 	}}
 	rows, services := withUnscheduled(v, Rows(v), nil), Services(v, 0)
 	for i, want := range []struct {
@@ -45,8 +46,8 @@ func TestFinishedAndWaitingServicesAreShown(t *testing.T) {
 }
 
 func TestServiceWithoutContainersShowsWhy(t *testing.T) {
-	spec := fsm.Spec{Name: "web", Image: "web:2", Before: []string{"migrate"}}.WithDefaults()
-	good := fsm.Revision{Number: 1, Build: 1, Spec: fsm.Spec{Name: "web", Image: "web:1"}, Outcome: fsm.Good}
+	spec := appspec.Spec{Name: "web", Image: "web:2", Before: []string{"migrate"}}.WithDefaults()
+	good := fsm.Revision{Number: 1, Build: 1, Spec: appspec.Spec{Name: "web", Image: "web:1"}, Outcome: fsm.Good}
 	failed := fsm.Revision{Number: 2, Build: 2, Spec: spec, Outcome: fsm.Failed, Reason: "the before command failed"}
 	for _, c := range []struct {
 		revisions []fsm.Revision

@@ -15,6 +15,7 @@ import (
 
 	"orch/agent/api/plan"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 var openedBackupRoutes = []route{
@@ -204,11 +205,11 @@ func (s *Server) keepOpenedBackup(w http.ResponseWriter, r *http.Request, body r
 	project, ttl := fsm.PreviewProject(r.PathValue("name"), r.PathValue("preview")), time.Duration(body.TTL)
 	switch {
 	case ttl < time.Second || ttl > MaxOpenedBackupTTL:
-		writeError(w, badRequestf("ttl: expected 1s to 24h, got %s", fsm.FormatDuration(ttl)))
+		writeError(w, badRequestf("ttl: expected 1s to 24h, got %s", appspec.FormatDuration(ttl)))
 	case !s.view().IsOpenedBackup(project):
 		writeError(w, fmt.Errorf("%w: %.80q is not an opened backup, or has expired", fsm.ErrNoSuchProject, project))
 	case ttl > openingTTL: // more than a renewal
-		auditOf(r).entry.Detail = "ttl=" + fsm.FormatDuration(ttl)
+		auditOf(r).entry.Detail = "ttl=" + appspec.FormatDuration(ttl)
 		auditOf(r).begin()
 		s.replyToPutPreview(w, r, PreviewRequest{TTL: body.TTL}, fsm.PutPreview{Rehearsal: true, OpenedBackup: true})
 	default:
@@ -283,7 +284,7 @@ func (c *Client) OpenBackup(ctx context.Context, parent, name string, r OpenBack
 
 // KeepOpenedBackup sets how long an opened backup stays from now on.
 func (c *Client) KeepOpenedBackup(ctx context.Context, parent, name string,
-	ttl fsm.Duration) (p PreviewInfo, err error) {
+	ttl appspec.Duration) (p PreviewInfo, err error) {
 	err = c.call(ctx, http.MethodPost, openedBackupPath(parent, name)+"/keep", rehearsalRequest{ttl}, &p)
 	return p, err
 }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Overview is what a dashboard refreshes continuously, in one response.
@@ -27,14 +28,14 @@ type Overview struct {
 
 // ServiceSettings are the settings of a service that every role may read.
 type ServiceSettings struct {
-	Revision uint64    `json:"revision"`
-	Image    string    `json:"image"`
-	Project  string    `json:"project,omitempty"`
-	Scale    fsm.Scale `json:"scale"`
-	Manual   int       `json:"manual,omitempty"` // the fixed number of replicas; 0 means autoscaling
-	Stopped  bool      `json:"stopped,omitempty"`
-	Removing bool      `json:"removing,omitempty"`
-	RunOnce  bool      `json:"run_once,omitempty"`
+	Revision uint64        `json:"revision"`
+	Image    string        `json:"image"`
+	Project  string        `json:"project,omitempty"`
+	Scale    appspec.Scale `json:"scale"`
+	Manual   int           `json:"manual,omitempty"` // the fixed number of replicas; 0 means autoscaling
+	Stopped  bool          `json:"stopped,omitempty"`
+	Removing bool          `json:"removing,omitempty"`
+	RunOnce  bool          `json:"run_once,omitempty"`
 	// StopsFirst is set if an update stops each container before it starts the replacement.
 	StopsFirst bool `json:"stops_first,omitempty"`
 	// Preview is set if its project is a preview.

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Owners maps each name in the cluster to the project that owns it. The empty project stands for
@@ -20,7 +21,7 @@ type Owners struct {
 	// Mounts has the volumes of each service.
 	Mounts map[string][]string `json:"mounts"`
 	// Separated has the separated names of each project that has any.
-	Separated map[string]fsm.Separated `json:"separated"`
+	Separated map[string]appspec.Separated `json:"separated"`
 	// Isolated has the isolated projects, each with its fsm.Project.KeptVolumes.
 	Isolated map[string][]string `json:"isolated,omitempty"`
 	// KeptServices has the project of each name in an fsm.Project.KeptServices.
@@ -31,7 +32,7 @@ type Owners struct {
 	// its project, or with "" if the backup names none.
 	Restored map[string]string `json:"restored,omitempty"`
 
-	// DefaultsLevels has each service's fsm.Spec.DefaultsLevel, which is left out when a spec is served.
+	// DefaultsLevels has each service's appspec.Spec.DefaultsLevel, which is left out when a spec is served.
 	DefaultsLevels map[string]int `json:"defaults_levels,omitempty"`
 	// Root is the service that serves all hosts and paths on port 80.
 	Root string `json:"root,omitempty"`
@@ -44,8 +45,8 @@ type Owners struct {
 // OwnersOf lists the owners of the names in a state.
 func OwnersOf(v *fsm.State) Owners {
 	o := Owners{Level: v.AtLevel(), Services: map[string]string{}, Volumes: map[string][]string{}, Mounts: map[string][]string{},
-		Separated: map[string]fsm.Separated{}, DefaultsLevels: map[string]int{}, Isolated: map[string][]string{}, KeptServices: map[string]string{},
-		Restored: map[string]string{}, Root: v.RouteOwners()[fsm.NormalRoute("", "/")], Ports: v.PortOwners(), HTTPS: v.ServesHTTPS()}
+		Separated: map[string]appspec.Separated{}, DefaultsLevels: map[string]int{}, Isolated: map[string][]string{}, KeptServices: map[string]string{},
+		Restored: map[string]string{}, Root: v.RouteOwners()[appspec.NormalRoute("", "/")], Ports: v.PortOwners(), HTTPS: v.ServesHTTPS()}
 	o.Previews = map[string]string{}
 
 	addVolume := func(name, project string) {

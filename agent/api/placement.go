@@ -5,6 +5,7 @@ import (
 
 	"orch/agent/api/plan"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // UnplacedLister asks the scheduler which containers no node can take.
@@ -24,7 +25,7 @@ func (s *Server) unplacedRows(v *fsm.State) map[string]fsm.Container {
 	return s.backend.Unplaced.UnplacedRows(v)
 }
 
-func (s *Server) placementWarnings(ctx context.Context, v *fsm.State, spec fsm.Spec) []string {
+func (s *Server) placementWarnings(ctx context.Context, v *fsm.State, spec appspec.Spec) []string {
 	out := plan.PlacementWarnings(v, spec, s.unplacedRows(plan.StateWithSpec(v, spec)))
 	if len(spec.Mounts) == 0 || s.backend.Mounts == nil {
 		return out

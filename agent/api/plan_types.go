@@ -6,6 +6,7 @@ import (
 	"orch/agent/api/plan"
 	"orch/agent/api/specfile"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Plans and the volumes that they refer to. Package plan documents the fields.
@@ -63,15 +64,15 @@ const (
 
 // PlanOf returns what applying spec to v would do, given the resolved image. With restart, every
 // container is replaced even if nothing has changed.
-func PlanOf(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) Plan {
+func PlanOf(v *fsm.State, spec appspec.Spec, image fsm.Image, restart bool) Plan {
 	return plan.Service(v, spec, image, restart, specfile.AllowedPrefixes)
 }
 
 // Diff lists the keys that differ between two specs, sorted, without values that may be secret.
-func Diff(a, b fsm.Spec) []Change { return plan.Diff(a, b) }
+func Diff(a, b appspec.Spec) []Change { return plan.Diff(a, b) }
 
 // UnscopedWarning explains the risk of a volume without a scope, or returns "".
-func UnscopedWarning(v *fsm.State, spec fsm.Spec, x fsm.Volume) string {
+func UnscopedWarning(v *fsm.State, spec appspec.Spec, x appspec.Volume) string {
 	return plan.UnscopedWarning(v, spec, x)
 }
 

@@ -6,6 +6,7 @@ import (
 	"net/url"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Without a digest, an image's name may mean another image by the time of the apply: the client may have gone on
@@ -27,7 +28,7 @@ func plannedImageOf(image fsm.Image) string {
 }
 
 // checkPlannedImage refuses an apply that would give the service another image than its plan has shown.
-func checkPlannedImage(v *fsm.State, spec fsm.Spec, image ResolvedImage, query url.Values) error {
+func checkPlannedImage(v *fsm.State, spec appspec.Spec, image ResolvedImage, query url.Values) error {
 	planned := query.Get("planned_image")
 	if planned == "" || query.Get("image_key") != "" {
 		return nil

@@ -6,7 +6,7 @@ import (
 	"net/url"
 	"time"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // PreviewChange changes the settings for a project's previews. A nil field keeps its value.
@@ -18,13 +18,13 @@ type PreviewChange struct {
 	// BasicAuth maps user names to bcrypt hashes. The node seals them.
 	BasicAuth  *map[string]string `json:"basic_auth,omitempty"`
 	Max        *int               `json:"max,omitempty"`
-	SleepAfter *fsm.Duration      `json:"sleep_after,omitempty"`
+	SleepAfter *appspec.Duration  `json:"sleep_after,omitempty"`
 }
 
 // PreviewRequest creates a preview, or extends its life.
 type PreviewRequest struct {
 	// TTL is its life from now on; 0 means fsm.DefaultPreviewTTL.
-	TTL fsm.Duration `json:"ttl,omitzero"`
+	TTL appspec.Duration `json:"ttl,omitzero"`
 	// WithData only checks that the parent allows a copy of its volumes.
 	WithData bool `json:"with_data,omitempty"`
 	// DryRun returns what the preview would be, and changes nothing.

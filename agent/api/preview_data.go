@@ -12,12 +12,13 @@ import (
 
 	"orch/agent/api/plan"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // PreviewDataRequest asks for a copy of the parent's data for the volumes that a preview lacks.
 type PreviewDataRequest struct {
 	// Services are the preview's specs. Only their volumes and nodes count.
-	Services []fsm.Spec `json:"services"`
+	Services []appspec.Spec `json:"services"`
 }
 
 // PreviewDataResponse says what becomes of each volume.
@@ -40,7 +41,7 @@ type PreviewDataProgress struct {
 
 // previewDataBody is how a node decodes a PreviewDataRequest.
 type previewDataBody struct {
-	Services specList[fsm.Spec] `json:"services"`
+	Services specList[appspec.Spec] `json:"services"`
 }
 
 var previewDataRoutes = []route{
@@ -65,7 +66,7 @@ func (s *Server) getPreviewData(w http.ResponseWriter, r *http.Request) {
 	reply(w, progress, err)
 }
 
-func (s *Server) copyPreviewData(ctx context.Context, c fsm.CopyPreviewData, specs []fsm.Spec) (PreviewDataResponse, error) {
+func (s *Server) copyPreviewData(ctx context.Context, c fsm.CopyPreviewData, specs []appspec.Spec) (PreviewDataResponse, error) {
 	if err := s.catchUp(ctx); err != nil {
 		return PreviewDataResponse{}, err
 	}

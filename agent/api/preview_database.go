@@ -10,11 +10,12 @@ import (
 	"strings"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Unsealer decrypts the secret values of a spec, so that those of a preview can be compared with its parent's.
 type Unsealer interface {
-	Unseal(s fsm.Spec) (fsm.Spec, error)
+	Unseal(s appspec.Spec) (appspec.Spec, error)
 }
 
 var (
@@ -97,7 +98,7 @@ func splitURLHost(address string) (host, port string) {
 }
 
 // databaseURLs returns the URLs in an unsealed spec that may be those of databases.
-func databaseURLs(spec fsm.Spec) (urls []databaseURL) {
+func databaseURLs(spec appspec.Spec) (urls []databaseURL) {
 	values := map[string]string{"command": strings.Join(slices.Concat(spec.Entrypoint, spec.Command), " "), "before": strings.Join(spec.Before, " ")}
 	for _, variables := range []map[string]string{spec.Environment(), spec.SecretArgs} {
 		maps.Copy(values, variables)
@@ -117,7 +118,7 @@ func databaseURLs(spec fsm.Spec) (urls []databaseURL) {
 }
 
 // leadsOutside reports whether a host of a URL is not one of the preview's own services.
-func leadsOutside(v *fsm.State, preview fsm.Project, spec fsm.Spec, hosts string) bool {
+func leadsOutside(v *fsm.State, preview fsm.Project, spec appspec.Spec, hosts string) bool {
 	return slices.ContainsFunc(distinct(strings.Split(hosts, ",")), func(address string) bool {
 		host, _ := splitURLHost(address)
 		addr, _ := netip.ParseAddr(strings.Trim(host, "[]"))
@@ -156,7 +157,7 @@ func mayResolveTo(v *fsm.State, name string, sv fsm.Service) bool {
 
 // checkPreviewDatabase refuses a preview's spec that would use a database of its parent. The error never
 // has the URL.
-func checkPreviewDatabase(v *fsm.State, keys Unsealer, spec fsm.Spec) error {
+func checkPreviewDatabase(v *fsm.State, keys Unsealer, spec appspec.Spec) error {
 	preview, _ := v.Project(spec.Project)
 	if !preview.IsPreview() || v.PreviewSettingsOf(preview).SharedDatabase {
 		return nil

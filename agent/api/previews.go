@@ -11,6 +11,7 @@ import (
 	"orch/agent/api/plan"
 	"orch/agent/api/specfile"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const maxPreviewTTL = 365 * 24 * time.Hour
@@ -116,7 +117,7 @@ func (s *Server) replyToPutPreview(w http.ResponseWriter, r *http.Request, body 
 	var err error
 	ttl, now := cmp.Or(time.Duration(body.TTL), fsm.DefaultPreviewTTL), s.backend.Status.Report().Now
 	if ttl < time.Second || ttl > maxPreviewTTL {
-		err = badRequestf("--ttl: expected 1s to %s, got %s", fsm.FormatDuration(maxPreviewTTL), fsm.FormatDuration(ttl))
+		err = badRequestf("--ttl: expected 1s to %s, got %s", appspec.FormatDuration(maxPreviewTTL), appspec.FormatDuration(ttl))
 	}
 
 	c.Parent, c.Name = r.PathValue("name"), r.PathValue("preview")
@@ -176,7 +177,7 @@ func (s *Server) commitProject(r *http.Request, c fsm.PutProject) error {
 		}
 
 		// The rules are those of a spec's keys.
-		rules := specfile.Normalize(fsm.Spec{Name: "previews", Image: "previews", Allow: append([]string(nil), previews.Allow...)})
+		rules := specfile.Normalize(appspec.Spec{Name: "previews", Image: "previews", Allow: append([]string(nil), previews.Allow...)})
 		if len(previews.BasicAuth) > 0 {
 			rules.BasicAuth = previews.BasicAuth
 		}
@@ -185,7 +186,8 @@ func (s *Server) commitProject(r *http.Request, c fsm.PutProject) error {
 			return fmt.Errorf("--preview-auth: %w", err)
 		}
 
-		sealed, err := s.backend.Keys.Seal(fsm.Spec{Name: fsm.PreviewsPrefix + c.Name, BasicAuth: previews.BasicAuth})
+		sealed, err := s.backend.Keys.Seal(appspec.Spec{Name: appspec.PreviewsPrefix + c.Name,
+			BasicAuth: previews.BasicAuth})
 		if err != nil {
 			return err
 		}

@@ -8,16 +8,17 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // markingKeys seals a value by marking it with its service.
 type markingKeys struct{ KeyManager }
 
-func (markingKeys) Seal(s fsm.Spec) (fsm.Spec, error) {
+func (markingKeys) Seal(s appspec.Spec) (appspec.Spec, error) {
 	return s.MapSecrets(func(_, _, value string) (string, error) { return s.Name + "=" + value, nil })
 }
 
-func (markingKeys) Unseal(s fsm.Spec) (fsm.Spec, error) {
+func (markingKeys) Unseal(s appspec.Spec) (appspec.Spec, error) {
 	return s.MapSecrets(func(_, _, value string) (string, error) { return strings.TrimPrefix(value, s.Name+"="), nil })
 }
 
@@ -33,8 +34,8 @@ func TestPreviewRoutes(t *testing.T) {
 	pr := Identity{Name: "pr", Role: fsm.RoleDeploy, Projects: "previews:staging"}
 	hash := "$2y$10$" + strings.Repeat("h", 53)
 	spec := func(project, host string) string {
-		body, _ := json.Marshal(fsm.Spec{Name: project + "-web", Image: "web", Project: project, Hosts: []string{host}, Scale: fsm.Scale{Max: 1},
-			Resources: fsm.Resources{MemoryMiB: 64}, Separated: fsm.Separated{Services: map[string]string{"web": project + "-web"}}})
+		body, _ := json.Marshal(appspec.Spec{Name: project + "-web", Image: "web", Project: project, Hosts: []string{host}, Scale: appspec.Scale{Max: 1},
+			Resources: appspec.Resources{MemoryMiB: 64}, Separated: appspec.Separated{Services: map[string]string{"web": project + "-web"}}})
 		return string(body)
 	}
 	const settings, previews = "POST /v1/projects/staging", "/v1/projects/staging/previews/"
@@ -112,11 +113,11 @@ func TestPreviewMayNotUseItsParentsDatabase(t *testing.T) {
 		{"URL", "amqp://queue", false},
 		{"URL", "redis://[::1]:6379", false},
 	} {
-		parent, _ := markingKeys{}.Seal(fsm.Spec{Name: "web", Project: "shop", SecretEnv: map[string]string{c.key: c.value}})
-		v := &fsm.State{Services: []fsm.Service{{Name: "cache", Spec: fsm.Spec{Name: "cache", Project: "shop", SharedWith: []string{"previews:shop"}}}, {Name: "web", Spec: parent}},
+		parent, _ := markingKeys{}.Seal(appspec.Spec{Name: "web", Project: "shop", SecretEnv: map[string]string{c.key: c.value}})
+		v := &fsm.State{Services: []fsm.Service{{Name: "cache", Spec: appspec.Spec{Name: "cache", Project: "shop", SharedWith: []string{"previews:shop"}}}, {Name: "web", Spec: parent}},
 			Projects: []fsm.Project{{Name: "shop", Names: []string{"db", "cache"}}, {Name: "shop-a", Isolated: true, Names: []string{"queue"}, Preview: fsm.Preview{Parent: "shop"}}}}
 		check := func(value string) error {
-			return checkPreviewDatabase(v, markingKeys{}, fsm.Spec{Name: "shop-a-web", Project: "shop-a", Env: map[string]string{c.key: value}})
+			return checkPreviewDatabase(v, markingKeys{}, appspec.Spec{Name: "shop-a-web", Project: "shop-a", Env: map[string]string{c.key: value}})
 		}
 		err := check(c.value)
 		if (err != nil) != c.refused || c.refused && (strings.Contains(err.Error(), "://") || !strings.Contains(err.Error(), c.key+" of service") ||
@@ -134,7 +135,7 @@ func TestPreviewMayNotUseItsParentsDatabase(t *testing.T) {
 }
 
 func TestSameDatabaseInAnotherSpelling(t *testing.T) {
-	parse := func(url string) databaseURL { return databaseURLs(fsm.Spec{Env: map[string]string{"URL": url}})[0] }
+	parse := func(url string) databaseURL { return databaseURLs(appspec.Spec{Env: map[string]string{"URL": url}})[0] }
 	parent := parse("postgres://app:secret@pg.example:5432/shop")
 	for url, want := range map[string]bool{
 		"postgres://app:secret@pg.example/shop":                      true,
@@ -162,8 +163,8 @@ func TestSameDatabaseInAnotherSpelling(t *testing.T) {
 func FuzzDatabaseURLs(f *testing.F) {
 	f.Add("postgres://app:p@ss@[::1]:5432,db/shop?a=b redis://:")
 	f.Fuzz(func(t *testing.T, value string) {
-		for _, u := range databaseURLs(fsm.Spec{Env: map[string]string{"DB": value}}) {
-			if leadsOutside(&fsm.State{}, fsm.Project{}, fsm.Spec{}, u.hosts); !strings.Contains(value, u.url) || !strings.Contains(u.url, u.hosts) {
+		for _, u := range databaseURLs(appspec.Spec{Env: map[string]string{"DB": value}}) {
+			if leadsOutside(&fsm.State{}, fsm.Project{}, appspec.Spec{}, u.hosts); !strings.Contains(value, u.url) || !strings.Contains(u.url, u.hosts) {
 				t.Errorf("%+v is not part of %q", u, value)
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestProjectFilter(t *testing.T) {
@@ -13,7 +14,7 @@ func TestProjectFilter(t *testing.T) {
 	for _, x := range [][]string{{"blog", "blog"}, {"loose", ""}, {"moved", "shop", "blog"}, {"web", "shop"}} {
 		sv := fsm.Service{Name: x[0]}
 		for _, project := range x[1:] {
-			sv.Revisions = append(sv.Revisions, fsm.Revision{Spec: fsm.Spec{Project: project}})
+			sv.Revisions = append(sv.Revisions, fsm.Revision{Spec: appspec.Spec{Project: project}})
 		}
 		v.Services, all.Services = append(v.Services, sv), append(all.Services, ServiceStatus{Name: sv.Name})
 		all.Impaired = append(all.Impaired, Impairment{What: "service", Subject: sv.Name})

@@ -10,6 +10,7 @@ import (
 
 	"orch/agent/api/plan"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // IsolationPlan is what isolating a project does.
@@ -85,7 +86,7 @@ func sharedWithOthers(v *fsm.State, project string) (shared []string) {
 		for _, volume := range sv.Spec.Volumes {
 			volumes = append(volumes, volume.Name)
 		}
-		for _, use := range v.SharedUses(fsm.Spec{Project: project, Hosts: sv.Spec.Hosts, Routes: sv.Spec.Routes, Private: !sv.Spec.Public()}) {
+		for _, use := range v.SharedUses(appspec.Spec{Project: project, Hosts: sv.Spec.Hosts, Routes: sv.Spec.Routes, Private: !sv.Spec.Public()}) {
 			shared = append(shared, use.String())
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"orch/agent/api/plan"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // ProjectInfo describes a project. Below fsm.ProjectLevel it is derived from the services.
@@ -240,12 +241,12 @@ func (s *Server) defineNames(w http.ResponseWriter, r *http.Request, body Projec
 
 	name := r.PathValue("name")
 	err := validateProject(name, fsm.ProjectSettings{})
-	if i := slices.IndexFunc(body.Names, func(name string) bool { return !fsm.ValidAlias(name) }); err == nil && i >= 0 {
+	if i := slices.IndexFunc(body.Names, func(name string) bool { return !appspec.ValidAlias(name) }); err == nil && i >= 0 {
 		err = badRequestf("names[%d]: expected a host name in lower case, got %.80q", i, body.Names[i])
 	}
 
 	for _, volume := range slices.AppendSeq(slices.Clone(body.Volumes), maps.Keys(body.Deletable)) {
-		if _, replica, ok := fsm.ParseVolumeKey(volume); err == nil && (!ok || replica != 0) {
+		if _, replica, ok := appspec.ParseVolumeKey(volume); err == nil && (!ok || replica != 0) {
 			err = badRequestf("deletable and volumes: expected the name of a volume, got %.80q", volume)
 		}
 	}

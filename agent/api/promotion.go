@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // promotionRoutes let one project deploy the images that another runs.
@@ -115,7 +116,7 @@ func (s *Server) imageOfKey(key string) (ResolvedImage, error) {
 }
 
 // nameImage gives the image of ApplyOptions.ImageKey the name that spec has for it, as a push would.
-func (s *Server) nameImage(r *http.Request, spec fsm.Spec) error {
+func (s *Server) nameImage(r *http.Request, spec appspec.Spec) error {
 	c := fsm.KeepImage{Key: r.URL.Query().Get("image_key"), Name: spec.Image, By: s.callerName(r)}
 	if c.Key == "" {
 		return nil

@@ -8,20 +8,21 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // specWithValues puts a value wherever a spec takes free text.
-func specWithValues(spec fsm.Spec, value string) fsm.Spec {
+func specWithValues(spec appspec.Spec, value string) appspec.Spec {
 	list, pairs := []string{"run", value}, map[string]string{"KEY": value}
 	spec.Command, spec.Entrypoint, spec.Before, spec.ExtraHosts, spec.Uncounted = list, list, list, list, list
 	spec.Env, spec.Labels, spec.Headers, spec.Redirect, spec.Sysctls = pairs, pairs, pairs, pairs, pairs
 	spec.Page, spec.User, spec.WorkingDir, spec.Hostname = value, value, value, value
 	spec.Health.Command, spec.Health.Path, spec.Health.Host = list, "/?token="+value, value
-	spec.Ready, spec.Rollout.Check = &fsm.Probe{Command: list}, &fsm.Probe{Command: list}
-	spec.Jobs = map[string]fsm.Job{"report": {Schedule: "0 0 * * *", Command: list}}
-	spec.Files = []fsm.File{{Target: "/etc/app", Content: value}}
-	spec.Volumes = []fsm.Volume{spec.Volumes[0]}
-	spec.Volumes[0].Backup = &fsm.Backup{Dump: list, Verify: list, RestoreHint: value}
+	spec.Ready, spec.Rollout.Check = &appspec.Probe{Command: list}, &appspec.Probe{Command: list}
+	spec.Jobs = map[string]appspec.Job{"report": {Schedule: "0 0 * * *", Command: list}}
+	spec.Files = []appspec.File{{Target: "/etc/app", Content: value}}
+	spec.Volumes = []appspec.Volume{spec.Volumes[0]}
+	spec.Volumes[0].Backup = &appspec.Backup{Dump: list, Verify: list, RestoreHint: value}
 	return spec
 }
 

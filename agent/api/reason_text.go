@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Some texts in the state cannot change, because nodes of different releases must compute the same
@@ -72,7 +73,7 @@ var backOffDetails = regexp.MustCompile(fsm.ReasonBackOff + `\d+, next in [\w.]+
 func withCountdown(reason string, left int64) string {
 	countdown := ""
 	if left > 0 {
-		countdown = "; next restart in " + fsm.FormatDuration(time.Duration((left+999)/1000)*time.Second)
+		countdown = "; next restart in " + appspec.FormatDuration(time.Duration((left+999)/1000)*time.Second)
 	}
 	return backOffDetails.ReplaceAllLiteralString(reason, countdown)
 }

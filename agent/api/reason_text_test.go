@@ -6,15 +6,16 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Nodes of different releases must store the same bytes, so the stored texts must never change.
 func TestEventsAreStoredAsReleasedAndRewordedForDisplay(t *testing.T) {
 	const latest = 1 << 20
 	web := func(hosts ...string) fsm.PutService {
-		return fsm.PutService{Spec: fsm.Spec{Name: "web", Image: "web:1", Hosts: hosts}.WithDefaults()}
+		return fsm.PutService{Spec: appspec.Spec{Name: "web", Image: "web:1", Hosts: hosts}.WithDefaults()}
 	}
-	db := fsm.Spec{Name: "db", Image: "db:1", Private: true, Volumes: []fsm.Volume{{Name: "data", Target: "/data", Scope: fsm.ScopeCluster}}}
+	db := appspec.Spec{Name: "db", Image: "db:1", Private: true, Volumes: []appspec.Volume{{Name: "data", Target: "/data", Scope: appspec.ScopeCluster}}}
 	steps := []struct {
 		command       fsm.Command
 		stored, shown string // of one of its events; empty if the command is only a preparation

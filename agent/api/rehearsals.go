@@ -12,6 +12,7 @@ import (
 
 	"orch/agent/api/plan"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 var rehearsalRoutes = []route{
@@ -28,10 +29,10 @@ type NetworkCloser interface {
 }
 
 // maxRehearsalTTL makes a rehearsal expire before it would fall asleep.
-const maxRehearsalTTL = fsm.Duration(time.Hour)
+const maxRehearsalTTL = appspec.Duration(time.Hour)
 
 type rehearsalRequest struct {
-	TTL fsm.Duration `json:"ttl"`
+	TTL appspec.Duration `json:"ttl"`
 }
 
 func (s *Server) checkClosable() error {
@@ -52,7 +53,7 @@ func (s *Server) putRehearsal(w http.ResponseWriter, r *http.Request, body rehea
 }
 
 // renewRehearsal is replyToPutPreview, and leaves a mere renewal out of the audit log.
-func (s *Server) renewRehearsal(w http.ResponseWriter, r *http.Request, ttl fsm.Duration, c fsm.PutPreview) {
+func (s *Server) renewRehearsal(w http.ResponseWriter, r *http.Request, ttl appspec.Duration, c fsm.PutPreview) {
 	old, _ := s.view().Project(fsm.PreviewProject(r.PathValue("name"), r.PathValue("preview")))
 	left := time.Duration(old.Preview.Expires-s.now()) * time.Millisecond
 	// One that expires during this request would be created again, and a shorter time can amount to a removal.
@@ -66,7 +67,8 @@ func (s *Server) renewRehearsal(w http.ResponseWriter, r *http.Request, ttl fsm.
 }
 
 // PutRehearsal creates a rehearsal of a project without services, or sets how long it stays. RemovePreview removes it.
-func (c *Client) PutRehearsal(ctx context.Context, parent, name string, ttl fsm.Duration) (p PreviewInfo, err error) {
+func (c *Client) PutRehearsal(ctx context.Context, parent, name string, ttl appspec.Duration) (p PreviewInfo,
+	err error) {
 	path := projectPath(parent) + "/rehearsals/" + url.PathEscape(name)
 	err = c.call(ctx, http.MethodPost, path, rehearsalRequest{ttl}, &p)
 	return p, err
@@ -115,7 +117,7 @@ func (s *Server) rehearseService(w http.ResponseWriter, r *http.Request) {
 }
 
 // resealCopy gives the copy of a service its secrets, which are sealed for the name of the original.
-func (s *Server) resealCopy(spec fsm.Spec, original string) (fsm.Spec, error) {
+func (s *Server) resealCopy(spec appspec.Spec, original string) (appspec.Spec, error) {
 	name := spec.Name
 	spec.Name = original
 	spec, err := s.backend.Unsealer.Unseal(spec)
@@ -127,7 +129,7 @@ func (s *Server) resealCopy(spec fsm.Spec, original string) (fsm.Spec, error) {
 }
 
 // RehearseService adds a service to a rehearsal, given by its project, as Apply would deploy it. It is stopped.
-func (c *Client) RehearseService(ctx context.Context, project string, s fsm.Spec,
+func (c *Client) RehearseService(ctx context.Context, project string, s appspec.Spec,
 	o ApplyOptions) (r RehearsedService, err error) {
 	_, err = c.sendSpec(ctx, projectPath(project)+"/rehearsed-services", s, o, &r)
 	return r, err

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const (
@@ -20,7 +21,7 @@ const (
 // sealOnceKeys is markingKeys that, like the real ones, leaves a sealed value as it is.
 type sealOnceKeys struct{ markingKeys }
 
-func (k sealOnceKeys) Seal(s fsm.Spec) (fsm.Spec, error) {
+func (k sealOnceKeys) Seal(s appspec.Spec) (appspec.Spec, error) {
 	s, _ = k.Unseal(s) // it cannot fail
 	return k.markingKeys.Seal(s)
 }
@@ -48,7 +49,7 @@ func wantResponse(t *testing.T, server *Server, route, body, want string) string
 }
 
 // stagingSpec returns the spec of staging's service as JSON, after an edit.
-func stagingSpec(n *fakeNode, edit func(*fsm.Spec)) string {
+func stagingSpec(n *fakeNode, edit func(*appspec.Spec)) string {
 	sv, _ := n.View().Service("staging-db")
 	edit(&sv.Spec)
 	body, _ := json.Marshal(sv.Spec)
@@ -61,9 +62,9 @@ func TestRehearsalHasTheSecretsOfItsParent(t *testing.T) {
 	if _, err := n.ProposeHere(t.Context(), fsm.SetEnv{Request: "1", Services: []fsm.ServiceEnv{set}}); err != nil {
 		t.Fatal(err)
 	}
-	body := stagingSpec(n, func(s *fsm.Spec) {
+	body := stagingSpec(n, func(s *appspec.Spec) {
 		s.EnvSet, s.SecretEnv = nil, map[string]string{"URL": "postgres://pg.example/shop"}
-		s.Files = []fsm.File{{Target: "/run/key", Content: "key", Secret: true}}
+		s.Files = []appspec.File{{Target: "/run/key", Content: "key", Secret: true}}
 	})
 	server := rehearsalServer(n, stagingAdmin)
 	wantResponse(t, server, postRehearsal, `{}`, `"new":true`)
@@ -105,7 +106,7 @@ func TestRehearsalNeedsAScopeWithTheProject(t *testing.T) {
 	const denied, hidden = "permission denied", "no such service"
 	for _, step := range []struct{ route, body, ofPreviews, ofProject string }{
 		{postRehearsal, `{}`, denied, `"project":"staging-r"`},
-		{postRehearsed + "?keep_image=1", stagingSpec(n, func(*fsm.Spec) {}), denied, "staging-r-db"},
+		{postRehearsed + "?keep_image=1", stagingSpec(n, func(*appspec.Spec) {}), denied, "staging-r-db"},
 		{"POST /v1/projects/staging-r/data", `{}`, denied, "staging-r-staging-db starts empty"},
 		{"POST /v1/services/staging-r-db/start", `{}`, hidden, "{}"},
 		{"GET /v1/services/staging-r-db", "", hidden, `"project":"staging-r"`},

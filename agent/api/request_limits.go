@@ -7,11 +7,12 @@ import (
 
 	"orch/agent/api/specfile"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // validSpec normalizes and validates a submitted spec. It checks the size first, because a body can be much larger
 // than a spec, and validation compares the entries of lists with each other.
-func validSpec(spec fsm.Spec) (fsm.Spec, error) {
+func validSpec(spec appspec.Spec) (appspec.Spec, error) {
 	if err := checkSubmittedSize(spec); err != nil {
 		return spec, err
 	}
@@ -19,7 +20,7 @@ func validSpec(spec fsm.Spec) (fsm.Spec, error) {
 	return spec, specfile.Validate(spec)
 }
 
-func checkSubmittedSize(spec fsm.Spec) error {
+func checkSubmittedSize(spec appspec.Spec) error {
 	spec.Separated.Services = nil // an isolated project stores only one of these
 	return checkSize(fsm.PutService{Spec: spec})
 }

@@ -7,18 +7,19 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // registryDeniedNode is a node whose registry rejects its password.
 type registryDeniedNode struct{ *fakeNode }
 
-func (registryDeniedNode) Image(_ context.Context, spec fsm.Spec, _ string) (ResolvedImage, error) {
+func (registryDeniedNode) Image(_ context.Context, spec appspec.Spec, _ string) (ResolvedImage, error) {
 	return ResolvedImage{}, fmt.Errorf("%w: %w %s", ErrBadRequest, ErrRegistryAccess, spec.Image)
 }
 
 func TestRejectedPasswordFailsApplyButNotRestart(t *testing.T) {
 	n, _ := startLeader(t)
-	spec := fsm.Spec{Name: "shop", Image: "shop:1"}.WithDefaults()
+	spec := appspec.Spec{Name: "shop", Image: "shop:1"}.WithDefaults()
 	if _, err := n.Propose(t.Context(), fsm.PutService{Spec: spec, Digest: "sha256:d1", Shadowed: true}); err != nil {
 		t.Fatal(err)
 	}

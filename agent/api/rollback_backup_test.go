@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestRollbackSaysWhatHappensToBackups(t *testing.T) {
@@ -17,9 +18,9 @@ func TestRollbackSaysWhatHappensToBackups(t *testing.T) {
 		if _, err := n.ProposeHere(t.Context(), fsm.SetLevel{Level: level, Seen: n.View().Applied}); err != nil {
 			t.Fatal(err)
 		}
-		for _, backup := range []*fsm.Backup{nil, {Keep: "1"}, {Keep: "50"}} {
-			spec := fsm.Spec{Name: "db", Image: "db:1", Private: true, Scale: fsm.Scale{Max: 1},
-				Volumes: []fsm.Volume{{Name: "data", Target: "/data", Scope: fsm.ScopeCluster, Backup: backup}}}
+		for _, backup := range []*appspec.Backup{nil, {Keep: "1"}, {Keep: "50"}} {
+			spec := appspec.Spec{Name: "db", Image: "db:1", Private: true, Scale: appspec.Scale{Max: 1},
+				Volumes: []appspec.Volume{{Name: "data", Target: "/data", Scope: appspec.ScopeCluster, Backup: backup}}}
 			if err := c.Apply(t.Context(), spec.WithDefaults(), ApplyOptions{}); err != nil {
 				t.Fatal(err)
 			}

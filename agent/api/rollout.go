@@ -8,6 +8,7 @@ import (
 
 	"orch/agent/api/plan"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 var serviceRoutes = []route{
@@ -26,8 +27,8 @@ var serviceRoutes = []route{
 }
 
 // readSpec reads and validates the spec in a request body. It seals the secrets before returning.
-func (s *Server) readSpec(w http.ResponseWriter, r *http.Request) (fsm.Spec, error) {
-	var spec fsm.Spec
+func (s *Server) readSpec(w http.ResponseWriter, r *http.Request) (appspec.Spec, error) {
+	var spec appspec.Spec
 	if err := readJSON(w, r, &spec); err != nil {
 		return spec, err
 	}
@@ -159,7 +160,7 @@ func (s *Server) apply(w http.ResponseWriter, r *http.Request) {
 
 // checkUnchangedSpec refuses an apply that could only bring a new image, if the node failed to look for one.
 // An error from the registry is no reason to refuse.
-func checkUnchangedSpec(v *fsm.State, spec fsm.Spec, image ResolvedImage) error {
+func checkUnchangedSpec(v *fsm.State, spec appspec.Spec, image ResolvedImage) error {
 	nodeFailed := image.Unchecked && !image.RegistryDown
 	if !nodeFailed {
 		return nil
@@ -175,7 +176,7 @@ func checkUnchangedSpec(v *fsm.State, spec fsm.Spec, image ResolvedImage) error 
 
 // resolveImage resolves the image of a plan or an apply. An empty result keeps the service's image.
 // In place of an image that a user has rolled back, it returns the running one, and names that in spec.
-func (s *Server) resolveImage(r *http.Request, spec *fsm.Spec) (ResolvedImage, error) {
+func (s *Server) resolveImage(r *http.Request, spec *appspec.Spec) (ResolvedImage, error) {
 	query := r.URL.Query()
 	if key := query.Get("image_key"); key != "" {
 		return s.imageOfKey(key)

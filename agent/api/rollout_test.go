@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // markGood marks the newest revision of acts as good.
@@ -24,10 +25,10 @@ func markGood(t *testing.T, n *fakeNode) {
 // The warning appears once, because two projects may use one name for different volumes.
 func TestPlanWarnsOfSharedVolume(t *testing.T) {
 	_, c := startLeader(t)
-	db := func(name string) fsm.Spec {
-		return fsm.Spec{Name: name, Image: "db:1", Routes: []string{"/" + name}, Volumes: []fsm.Volume{{Name: "data", Target: "/data"}}}.WithDefaults()
+	db := func(name string) appspec.Spec {
+		return appspec.Spec{Name: name, Image: "db:1", Routes: []string{"/" + name}, Volumes: []appspec.Volume{{Name: "data", Target: "/data"}}}.WithDefaults()
 	}
-	note := func(s fsm.Spec) string {
+	note := func(s appspec.Spec) string {
 		p, err := c.Plan(t.Context(), s, ApplyOptions{})
 		if err != nil {
 			t.Fatal(err)
@@ -52,7 +53,7 @@ func TestPlanWarnsOfSharedVolume(t *testing.T) {
 
 func TestPlanOfRebuiltImage(t *testing.T) {
 	n, c := startLeader(t)
-	spec := fsm.Spec{Name: "acts", Image: "acts:1"}.WithDefaults()
+	spec := appspec.Spec{Name: "acts", Image: "acts:1"}.WithDefaults()
 	n.image = "sha256:0123456789abcdef"
 	if err := c.Restart(t.Context(), "acts", ""); err != nil {
 		t.Fatal(err)
@@ -77,7 +78,7 @@ func TestRolloutOverTheAPI(t *testing.T) {
 	n, c := startLeader(t)
 	ctx := t.Context()
 	markGood(t, n)
-	spec := fsm.Spec{Name: "acts", Image: "acts:2"}.WithDefaults()
+	spec := appspec.Spec{Name: "acts", Image: "acts:2"}.WithDefaults()
 	p, err := c.Plan(ctx, spec, ApplyOptions{})
 	if err != nil || p.Base != 1 || p.Revision != 2 || planActions(p) != "2:stand-in 1:renew" {
 		t.Fatalf("plan %+v, %v", p, err)
@@ -85,7 +86,7 @@ func TestRolloutOverTheAPI(t *testing.T) {
 	if err := c.Apply(ctx, spec, ApplyOptions{Base: p.Base, Why: "release 2"}); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Apply(ctx, fsm.Spec{Name: "acts", Image: "acts:3"}, ApplyOptions{Base: p.Base}); !errors.Is(err, fsm.ErrStale) {
+	if err := c.Apply(ctx, appspec.Spec{Name: "acts", Image: "acts:3"}, ApplyOptions{Base: p.Base}); !errors.Is(err, fsm.ErrStale) {
 		t.Errorf("applying a stale plan: %v, want ErrStale", err)
 	}
 	markGood(t, n)
@@ -113,7 +114,7 @@ func TestRolloutOverTheAPI(t *testing.T) {
 		"unknown":     errorOf(c.RollBack(ctx, "nothing", 0, "")),
 		"no history":  errorOf(c.History(ctx, "nothing")),
 		"no restart":  c.Restart(ctx, "nothing", ""),
-		"a bad spec":  errorOf(c.Plan(ctx, fsm.Spec{Name: "acts"}, ApplyOptions{})),
+		"a bad spec":  errorOf(c.Plan(ctx, appspec.Spec{Name: "acts"}, ApplyOptions{})),
 		"a bad base":  c.call(ctx, http.MethodPost, "/v1/services?base=x", spec, nil),
 		"a bad body":  c.call(ctx, http.MethodPost, "/v1/services/acts/rollback", map[string]string{"into": "1"}, nil),
 		"no deadline": c.DrainNode(ctx, "n1", 0),
@@ -153,7 +154,7 @@ func TestDrainOverTheAPI(t *testing.T) {
 
 func TestApplyRefusesAnInvalidAllowEntry(t *testing.T) {
 	_, c := startLeader(t)
-	err := c.Apply(t.Context(), fsm.Spec{Name: "web", Image: "web:1", Allow: []string{"office"}}, ApplyOptions{})
+	err := c.Apply(t.Context(), appspec.Spec{Name: "web", Image: "web:1", Allow: []string{"office"}}, ApplyOptions{})
 	if err == nil || !strings.Contains(err.Error(), "allow[0]: expected an IP address") {
 		t.Errorf("error = %v, want a fault of allow[0]", err)
 	}
@@ -166,20 +167,20 @@ func TestClashesWithinAFileAreFound(t *testing.T) {
 	}
 	aliased := privateSpec("two")
 	aliased.Aliases = []string{"one"}
-	for want, second := range map[string]fsm.Spec{
+	for want, second := range map[string]appspec.Spec{
 		"service two: port 8080 belongs to service one":     privateSpec("two", 8080),
 		"service two: alias one is the name of service one": aliased,
 	} {
-		if err := c.CheckTogether(t.Context(), []fsm.Spec{privateSpec("one", 8080), second}); err == nil || !strings.Contains(err.Error(), want) {
+		if err := c.CheckTogether(t.Context(), []appspec.Spec{privateSpec("one", 8080), second}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("error = %v, want %q", err, want)
 		}
 	}
 }
 
-func privateSpec(name string, ports ...int) fsm.Spec {
-	spec := fsm.Spec{Name: name, Image: "x", Private: true}.WithDefaults()
+func privateSpec(name string, ports ...int) appspec.Spec {
+	spec := appspec.Spec{Name: name, Image: "x", Private: true}.WithDefaults()
 	for _, p := range ports {
-		spec.Ports = append(spec.Ports, fsm.PublishedPort{Public: p, Container: 80})
+		spec.Ports = append(spec.Ports, appspec.PublishedPort{Public: p, Container: 80})
 	}
 	return spec
 }

@@ -12,12 +12,13 @@ import (
 	"orch/agent/api/scope"
 	"orch/agent/api/stats"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The checks in this file are for what the state alone cannot decide. All pass an unscoped admin.
 
 // checkSubmittedSpec refuses what the user may not send, before the spec is compared with the state.
-func (s *Server) checkSubmittedSpec(r *http.Request, spec fsm.Spec) error {
+func (s *Server) checkSubmittedSpec(r *http.Request, spec appspec.Spec) error {
 	if err := s.checkOpenedBackups(r, byProject(spec.Project)); err != nil {
 		return err
 	}
@@ -30,7 +31,7 @@ func (s *Server) checkSubmittedSpec(r *http.Request, spec fsm.Spec) error {
 }
 
 // sealSpec seals the secrets of a resolved spec, and checks it against the caller's scope.
-func (s *Server) sealSpec(ctx context.Context, spec fsm.Spec) (fsm.Spec, error) {
+func (s *Server) sealSpec(ctx context.Context, spec appspec.Spec) (appspec.Spec, error) {
 	sealed, err := s.backend.Keys.Seal(spec)
 	if err != nil {
 		return sealed, err
@@ -39,7 +40,7 @@ func (s *Server) sealSpec(ctx context.Context, spec fsm.Spec) (fsm.Spec, error) 
 }
 
 // lookUpImage resolves the image of a spec. For a scoped user, another project's image is missing.
-func (s *Server) lookUpImage(ctx context.Context, spec fsm.Spec, digest string) (ResolvedImage, error) {
+func (s *Server) lookUpImage(ctx context.Context, spec appspec.Spec, digest string) (ResolvedImage, error) {
 	image, err := s.backend.ImageResolver.Image(ctx, spec, digest)
 	if s.scope != nil && err == nil && image.Image != (fsm.Image{}) && !s.scope.access().MayRun(image.Image) {
 		note := fmt.Sprintf("project %s does not have %s: run 'orchctl push -p %[1]s %s' where it was built",
@@ -51,7 +52,7 @@ func (s *Server) lookUpImage(ctx context.Context, spec fsm.Spec, digest string) 
 
 // checkImageKnown refuses an image that has not been resolved, for which each node would run whatever
 // its engine has under that name.
-func (s *Server) checkImageKnown(spec fsm.Spec, image ResolvedImage) error {
+func (s *Server) checkImageKnown(spec appspec.Spec, image ResolvedImage) error {
 	if s.scope == nil {
 		return nil
 	}

@@ -6,11 +6,12 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The view of such a user has a record of the parent, which a handler may take for one of their projects.
 func TestNoRouteShowsTheParentToAUserOfItsPreviews(t *testing.T) {
-	user := Identity{Name: "reviewer", Role: fsm.RoleAdmin, Projects: fsm.PreviewsPrefix + "prod"}
+	user := Identity{Name: "reviewer", Role: fsm.RoleAdmin, Projects: appspec.PreviewsPrefix + "prod"}
 	n := startTwoProjects(t)
 	grant := fsm.Grant{Person: fsm.User{Name: user.Name, Role: user.Role, Key: "kr", Projects: user.Projects}}
 	if _, err := n.ProposeHere(t.Context(), grant); err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"orch/agent/api/plan"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 type fixedState struct {
@@ -24,11 +25,11 @@ func statusOfStaging(t *testing.T, v *fsm.State, all Status) Status {
 }
 
 func TestScopedUserIsWarnedOfAMissingBackupWhateverOtherProjectsHave(t *testing.T) {
-	data := fsm.Volume{Name: "data", Target: "/data", Scope: fsm.ScopeCluster}
-	for name, other := range map[string]fsm.Spec{
+	data := appspec.Volume{Name: "data", Target: "/data", Scope: appspec.ScopeCluster}
+	for name, other := range map[string]appspec.Spec{
 		"no word of the note": {Name: "web"},
 		"service backup":      {Name: "backup"},
-		"volume data":         {Name: "web", Volumes: []fsm.Volume{data}},
+		"volume data":         {Name: "web", Volumes: []appspec.Volume{data}},
 	} {
 		n := startTwoProjects(t)
 		other.Image, other.Project, other.Private = "web", "blog", true

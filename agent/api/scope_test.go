@@ -16,6 +16,7 @@ import (
 
 	"orch/agent/api/stats"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 var stagingAdmin = Identity{Name: "ci", Role: fsm.RoleAdmin, Projects: "staging"}
@@ -26,8 +27,9 @@ func startTwoProjects(t *testing.T) *fakeNode {
 	commands := []fsm.Command{fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel}}
 	for _, project := range []string{"prod", "staging"} {
 		name := project + "-db"
-		spec := fsm.Spec{Name: name, Image: name, Project: project, Private: true, Volumes: []fsm.Volume{{Name: name, Target: "/data", Scope: fsm.ScopeCluster}},
-			Separated: fsm.Separated{Services: map[string]string{"db": name}, Volumes: map[string]string{"db": name}}}
+		spec := appspec.Spec{Name: name, Image: name, Project: project, Private: true, Volumes: []appspec.Volume{{Name: name, Target: "/data", Scope: appspec.ScopeCluster}},
+			Separated: appspec.Separated{Services: map[string]string{"db": name},
+				Volumes: map[string]string{"db": name}}}
 		commands = append(commands, fsm.PutProject{Name: project, Isolated: true}, fsm.PutService{Spec: spec.WithDefaults(), Fingerprint: "1:" + project})
 	}
 	commands = append(commands, fsm.Grant{Person: fsm.User{Name: "ci", Role: fsm.RoleAdmin, Key: "k", Projects: "staging"}},
@@ -226,7 +228,7 @@ func TestScopedUserGetsNoBackupOfAnEarlierVolume(t *testing.T) {
 func TestScopedUserRunsNoCommandNextToAHostPath(t *testing.T) {
 	n := startTwoProjects(t)
 	sv, _ := n.View().Service("staging-db")
-	sv.Spec.Mounts = []fsm.Mount{{Source: "/srv", Target: "/srv"}}
+	sv.Spec.Mounts = []appspec.Mount{{Source: "/srv", Target: "/srv"}}
 	if _, err := n.ProposeHere(t.Context(), fsm.PutService{Spec: sv.Spec}); err != nil {
 		t.Fatal(err)
 	}

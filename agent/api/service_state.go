@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // State summarizes a service or a container in one word.
@@ -195,15 +196,15 @@ func serviceState(v *fsm.State, sv fsm.Service, s ServiceStatus, now int64) (_ S
 }
 
 // knownPort returns 0 if the spec only has the default port, and neither a check nor a route uses it.
-func knownPort(s fsm.Spec) int {
-	unused := !s.Public() && (s.HealthType() == fsm.HealthNone || s.ChecksByCommand())
+func knownPort(s appspec.Spec) int {
+	unused := !s.Public() && (s.HealthType() == appspec.HealthNone || s.ChecksByCommand())
 	if unused && s.ContainerPort == defaultContainerPort {
 		return 0
 	}
 	return s.ContainerPort
 }
 
-var defaultContainerPort = fsm.Spec{}.WithDefaults().ContainerPort
+var defaultContainerPort = appspec.Spec{}.WithDefaults().ContainerPort
 
 // timeOf converts a timestamp (ms) of the state, in which 0 means never.
 func timeOf(stamp int64) time.Time {

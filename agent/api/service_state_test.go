@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // oneContainer applies commands to a state with the service web, whose container is healthy on n1.
@@ -14,7 +15,7 @@ type oneContainer struct {
 
 func newOneContainer(t *testing.T, level int) *oneContainer {
 	c := &oneContainer{t, &fsm.State{Level: level, Stamp: 1e12, Nodes: []fsm.Node{{ID: "n1", Status: fsm.NodeAlive}, {ID: "n2", Status: fsm.NodeAlive}}}}
-	c.apply(fsm.PutService{Spec: fsm.Spec{Name: "web", Image: "web:1"}.WithDefaults()})
+	c.apply(fsm.PutService{Spec: appspec.Spec{Name: "web", Image: "web:1"}.WithDefaults()})
 	c.apply(fsm.Decide{Service: "web", Seen: c.v.Applied, Decision: fsm.Decision{Desired: 1}})
 	c.apply(fsm.Place{Service: "web", Number: 1, Node: "n1", Port: 8000})
 	c.expect(0, StateUpdating, "", StatePending, 0)
@@ -91,7 +92,7 @@ func TestRestartsCountFailuresButNotDeploysOrLostNodes(t *testing.T) {
 	c.expect(0, StateUpdating, "", StateStarting, 3)
 	c.becomeHealthy()
 
-	c.apply(fsm.PutService{Spec: fsm.Spec{Name: "web", Image: "web:2"}.WithDefaults()})
+	c.apply(fsm.PutService{Spec: appspec.Spec{Name: "web", Image: "web:2"}.WithDefaults()})
 	c.apply(fsm.Renew{Row: c.row(), Node: "n2", Build: 2})
 	c.expect(0, StateUpdating, "", StateStopping, 3)
 	c.v.Nodes[1].Status = fsm.NodeDead
@@ -103,7 +104,7 @@ func TestRestartsCountFailuresButNotDeploysOrLostNodes(t *testing.T) {
 
 func TestWorkerHasNoPort(t *testing.T) {
 	for port, want := range map[int]int{0: 0, 5432: 5432} {
-		spec := fsm.Spec{Name: "worker", Private: true, ContainerPort: port, Health: fsm.Health{Type: fsm.HealthNone}}.WithDefaults()
+		spec := appspec.Spec{Name: "worker", Private: true, ContainerPort: port, Health: appspec.Health{Type: appspec.HealthNone}}.WithDefaults()
 		if got := knownPort(spec); got != want {
 			t.Errorf("with container_port %d: port = %d, want %d", port, got, want)
 		}
@@ -143,8 +144,8 @@ func TestContainerFromBeforeLevel18BecomesUnhealthy(t *testing.T) {
 
 func TestCauseNamesTheAwaitedDependency(t *testing.T) {
 	c := newOneContainer(t, fsm.NewestLevel)
-	c.apply(fsm.PutService{Spec: fsm.Spec{Name: "db", Image: "db:1", Private: true}.WithDefaults()})
-	c.apply(fsm.PutService{Spec: fsm.Spec{Name: "app", Image: "app:1", Private: true, DependsOn: map[string]string{"db": fsm.ConditionHealthy}}.WithDefaults()})
+	c.apply(fsm.PutService{Spec: appspec.Spec{Name: "db", Image: "db:1", Private: true}.WithDefaults()})
+	c.apply(fsm.PutService{Spec: appspec.Spec{Name: "app", Image: "app:1", Private: true, DependsOn: map[string]string{"db": appspec.ConditionHealthy}}.WithDefaults()})
 	c.expect(0, StateUpdating, "waiting for db to be healthy", StateHealthy, 0)
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"orch/agent/api/stats"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // minStatsGap is the time without figures from which a node's share counts as incomplete. The last
@@ -133,9 +134,9 @@ func incompleteShares(nodes []fsm.Node, reports []stats.Report, from, end int64)
 		if i := slices.IndexFunc(reports, func(r stats.Report) bool { return r.Node == n.ID }); i >= 0 {
 			counted := time.Duration(countedSeconds(reports[i].Totals[""])) * time.Second
 			gap := time.Duration(end-max(from, n.Joined/1000))*time.Second - counted
-			amount := "no figures for " + fsm.FormatDuration(gap.Round(time.Minute))
+			amount := "no figures for " + appspec.FormatDuration(gap.Round(time.Minute))
 			if counted > 0 && gap > 10*counted { // as on a new node below level 20
-				amount = "figures for only " + fsm.FormatDuration(counted)
+				amount = "figures for only " + appspec.FormatDuration(counted)
 			}
 			if gap >= minStatsGap {
 				out = append(out, MissingNode{n.ID, "it has " + amount + " of this period"})

@@ -12,6 +12,7 @@ import (
 
 	"orch/agent/api/stats"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const (
@@ -150,7 +151,7 @@ func querySeconds(r *http.Request, key string, fallback, limit time.Duration) (t
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil || d < time.Second || d > limit || d%time.Second != 0 {
-		return 0, fmt.Errorf("%w: invalid %s=%q: expected whole seconds from 1s to %s, such as 30s or 2m", ErrBadRequest, key, text, fsm.FormatDuration(limit))
+		return 0, fmt.Errorf("%w: invalid %s=%q: expected whole seconds from 1s to %s, such as 30s or 2m", ErrBadRequest, key, text, appspec.FormatDuration(limit))
 	}
 	return d, nil
 }

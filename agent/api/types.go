@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Row is a container as `ps` shows it.
@@ -127,7 +128,7 @@ type ServiceStatus struct {
 	Rollout *Rollout `json:"rollout,omitempty"`
 
 	// Ports are the TCP ports on which every node accepts connections for it.
-	Ports []fsm.PublishedPort `json:"ports,omitempty"`
+	Ports []appspec.PublishedPort `json:"ports,omitempty"`
 
 	Project string `json:"project"`
 	State   State  `json:"state"`

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The random operator got this message from a drain through a leader that was being partitioned.
@@ -45,7 +46,7 @@ func rollBackWithLostResponse(t *testing.T, retryErr error) error {
 	n := newLeader(t)
 	c := serveInMemory(t, n)
 	for _, image := range []string{"web:1", "web:2"} {
-		if err := c.Apply(t.Context(), fsm.Spec{Name: "web", Image: image, Private: true}.WithDefaults(), ApplyOptions{}); err != nil {
+		if err := c.Apply(t.Context(), appspec.Spec{Name: "web", Image: image, Private: true}.WithDefaults(), ApplyOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"unsafe"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // stagingClient returns a client of the user who is scoped to staging.
@@ -17,9 +18,9 @@ func stagingClient(t *testing.T, n *fakeNode) *Client {
 	return serveAs(t, n, WithIdentify(func(*http.Request) Identity { return stagingAdmin }))
 }
 
-func scaledSpec(name string, count int) fsm.Spec {
-	spec := fsm.Spec{Name: "staging-" + name, Image: "staging-db", Project: "staging", Private: true,
-		Scale: fsm.Scale{Min: count, Max: count}}
+func scaledSpec(name string, count int) appspec.Spec {
+	spec := appspec.Spec{Name: "staging-" + name, Image: "staging-db", Project: "staging", Private: true,
+		Scale: appspec.Scale{Min: count, Max: count}}
 	spec.Separated.Services = map[string]string{name: spec.Name}
 	return spec.WithDefaults()
 }
@@ -32,11 +33,11 @@ func TestPlanRefusesWhatExceedsAShare(t *testing.T) {
 	if _, err := c.Plan(t.Context(), scaledSpec("a", 250), ApplyOptions{}); !errors.Is(err, fsm.ErrLimit) {
 		t.Errorf("plan of 251 ports: error = %v, want ErrLimit", err)
 	}
-	err := c.CheckTogether(t.Context(), []fsm.Spec{scaledSpec("a", 200), scaledSpec("b", 50)})
+	err := c.CheckTogether(t.Context(), []appspec.Spec{scaledSpec("a", 200), scaledSpec("b", 50)})
 	if !errors.Is(err, fsm.ErrLimit) {
 		t.Errorf("check of 251 ports: error = %v, want ErrLimit", err)
 	}
-	var large []fsm.Spec
+	var large []appspec.Spec
 	for i := range 35 {
 		large = append(large, scaledSpec(fmt.Sprint("s", i), 1))
 		large[i].Env = map[string]string{"A": strings.Repeat("x", 60_000)}
@@ -52,13 +53,13 @@ func TestPlanRefusesWhatExceedsAShare(t *testing.T) {
 func TestScopedUserLearnsOfAFullClusterButNotWhoFillsIt(t *testing.T) {
 	n := startTwoProjects(t)
 	for _, name := range []string{"prod-a", "prod-b"} {
-		spec := fsm.Spec{Name: name, Image: name, Private: true, Scale: fsm.Scale{Min: 499, Max: 499}}
+		spec := appspec.Spec{Name: name, Image: name, Private: true, Scale: appspec.Scale{Min: 499, Max: 499}}
 		if _, err := n.ProposeHere(t.Context(), fsm.PutService{Spec: spec.WithDefaults()}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	c := stagingClient(t, n)
-	err := c.CheckTogether(t.Context(), []fsm.Spec{scaledSpec("a", 1)})
+	err := c.CheckTogether(t.Context(), []appspec.Spec{scaledSpec("a", 1)})
 	if !errors.Is(err, fsm.ErrLimit) || !strings.Contains(err.Error(), "the limit is 1000 (staging: 1):") {
 		t.Errorf("error = %v, want ErrLimit that names only staging", err)
 	}
@@ -76,7 +77,7 @@ func TestCheckNeedsLittleMemoryForWhatWasOmitted(t *testing.T) {
 	if err := errors.Join(errA, errB); err != nil || unsafe.StringData(a.Env["_"]) != unsafe.StringData(b.Env["_"]) {
 		t.Errorf("two specs do not share their padding: %v", err)
 	}
-	list := slices.Repeat([]fsm.Spec{scaledSpec("a", 1)}, fsm.MaxServiceAddress+1)
+	list := slices.Repeat([]appspec.Spec{scaledSpec("a", 1)}, fsm.MaxServiceAddress+1)
 	if err := stagingClient(t, n).CheckTogether(t.Context(), list); !errors.Is(err, fsm.ErrLimit) {
 		t.Errorf("check of %d specs: error = %v, want ErrLimit", len(list), err)
 	}
@@ -84,7 +85,7 @@ func TestCheckNeedsLittleMemoryForWhatWasOmitted(t *testing.T) {
 
 func TestRestoreBringsItsManualScale(t *testing.T) {
 	n := startTwoProjects(t)
-	spec := fsm.Spec{Name: "web", Image: "web", Private: true, Scale: fsm.Scale{Min: 1, Max: 5}}.WithDefaults()
+	spec := appspec.Spec{Name: "web", Image: "web", Private: true, Scale: appspec.Scale{Min: 1, Max: 5}}.WithDefaults()
 	admin := WithIdentify(func(*http.Request) Identity { return Identity{Name: "ann", Role: fsm.RoleAdmin} })
 	err := serveAs(t, n, admin).Apply(t.Context(), spec, ApplyOptions{Shadowed: true, Manual: 3})
 	if sv, _ := n.View().Service("web"); err != nil || sv.Manual != 3 {

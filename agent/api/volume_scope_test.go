@@ -8,9 +8,10 @@ import (
 
 	"orch/agent/api/specfile"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
-func parseDB(t *testing.T, volume, rest string) fsm.Spec {
+func parseDB(t *testing.T, volume, rest string) appspec.Spec {
 	t.Helper()
 	specs, err := specfile.Parse("db.yaml", []byte("name: db\nimage: db:1\nroutes: [/db]\nvolumes: [{name: data, target: /data"+volume+"}]\n"+rest))
 	if err != nil {
@@ -35,7 +36,7 @@ func atVolumeLevel(t *testing.T, commands ...fsm.Command) (*fakeNode, *Client) {
 }
 
 // applyAndDescribe applies a spec and describes what the state makes of it.
-func applyAndDescribe(t *testing.T, n *fakeNode, c *Client, spec fsm.Spec) string {
+func applyAndDescribe(t *testing.T, n *fakeNode, c *Client, spec appspec.Spec) string {
 	t.Helper()
 	if err := c.Apply(t.Context(), spec, ApplyOptions{}); err != nil {
 		t.Fatal(err)
@@ -131,7 +132,7 @@ func TestExistingServiceGetsAScopeOnlyWithDataOnOneNode(t *testing.T) {
 
 func TestScopesAreLeftOutDuringAnUpgrade(t *testing.T) {
 	spec := withoutScopes(parseDB(t, ", scope: node", ""), fsm.VolumeLevel-1)
-	if level, key := fsm.RequiredLevel(fsm.PutService{Spec: spec}); level >= fsm.VolumeLevel || spec.Volumes[0].IfLost != fsm.IfLostBegin {
+	if level, key := fsm.RequiredLevel(fsm.PutService{Spec: spec}); level >= fsm.VolumeLevel || spec.Volumes[0].IfLost != appspec.IfLostBegin {
 		t.Errorf("spec = %+v needs level %d for %s; want if_lost: begin and an older level", spec.Volumes, level, key)
 	}
 	spec = withoutScopes(parseDB(t, ", scope: node", ""), 1)

@@ -12,6 +12,7 @@ import (
 	"orch/agent/cluster/datadir"
 	"orch/agent/cluster/pki"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Protocol is the version of the node-to-node protocol. Increase it for a change that the previous
@@ -103,7 +104,7 @@ func (a *Admitter) checkJoinRequest(req api.AdmitRequest, key string) (public an
 			api.ErrBadRequest, req.Node.ID)
 	case skew.Abs() > pki.MaxSkew:
 		return nil, fmt.Errorf("%w: the clock of %s differs from this node's by %s, and the limit is %s: synchronize it ('timedatectl set-ntp true') and join again",
-			api.ErrBadRequest, req.Node.ID, fsm.FormatDuration(skew.Abs().Round(time.Second)), fsm.FormatDuration(pki.MaxSkew))
+			api.ErrBadRequest, req.Node.ID, appspec.FormatDuration(skew.Abs().Round(time.Second)), appspec.FormatDuration(pki.MaxSkew))
 	case req.Level < v.AtLevel():
 		return nil, fmt.Errorf("%w: %s runs orchd %s, which supports state level %d, but the cluster is at level %d: install the release that the other nodes run (%s here), then join again",
 			api.ErrBadRequest, req.Node.ID, req.Node.Version, req.Level, v.AtLevel(), a.cfg.Version)

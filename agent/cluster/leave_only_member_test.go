@@ -5,11 +5,12 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestOnlyMemberIsToldWhatItsClusterHas(t *testing.T) {
 	l := &Leaver{cfg: Config{NodeID: "n1"}}
-	variables := map[string]fsm.SetVariable{"TOKEN": {Value: "hunter2"}}
+	variables := map[string]appspec.SetVariable{"TOKEN": {Value: "hunter2"}}
 	previews := fsm.ProjectSettings{Previews: fsm.PreviewSettings{BasicAuth: map[string]string{"team": "hunter2"}}}
 	targets := []fsm.NotifyTarget{{Name: "ops", URL: "hunter2"}}
 

@@ -5,10 +5,11 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestTransitionSeesEveryChange(t *testing.T) {
-	put := fsm.PutService{Spec: fsm.Spec{Name: "web", Image: "web:1"}.WithDefaults()}
+	put := fsm.PutService{Spec: appspec.Spec{Name: "web", Image: "web:1"}.WithDefaults()}
 	state := &fsm.State{}
 	for i, step := range []struct {
 		command fsm.Command
@@ -47,7 +48,7 @@ func TestCodeIsProposedOnlyFromItsLevel(t *testing.T) {
 // The member has no log, so a command that got as far as Raft would panic.
 func TestProposerRefusesWhatExceedsALimitBelowLevel19(t *testing.T) {
 	put := func(name string) fsm.Command {
-		return fsm.PutService{Spec: fsm.Spec{Name: name, Private: true, Scale: fsm.Scale{Min: 500,
+		return fsm.PutService{Spec: appspec.Spec{Name: name, Private: true, Scale: appspec.Scale{Min: 500,
 			Max: 500}}.WithDefaults()}
 	}
 	store := fsm.NewStore()

@@ -5,12 +5,12 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/cluster/pki"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Seal encrypts the secret values of a spec. Values that are sealed already must belong to this
 // cluster and service.
-func (k *Keyring) Seal(s fsm.Spec) (fsm.Spec, error) {
+func (k *Keyring) Seal(s appspec.Spec) (appspec.Spec, error) {
 	if !s.HasSecrets() {
 		return s, nil
 	}
@@ -31,7 +31,7 @@ func (k *Keyring) Seal(s fsm.Spec) (fsm.Spec, error) {
 }
 
 // Unseal decrypts the secret values of a spec for a container on this node.
-func (k *Keyring) Unseal(s fsm.Spec) (fsm.Spec, error) {
+func (k *Keyring) Unseal(s appspec.Spec) (appspec.Spec, error) {
 	return s.MapSecrets(func(key, name, v string) (string, error) {
 		if !pki.SealedEnv(v) {
 			return "", fmt.Errorf("%s is not sealed: apply the service's spec again", key)

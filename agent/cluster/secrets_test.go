@@ -6,14 +6,14 @@ import (
 	"strings"
 	"testing"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Equal values are sealed to equal bytes.
 func TestSecretsAreSealedPerService(t *testing.T) {
 	n := newFounder(t, Config{}).Keyring
-	spec := fsm.Spec{Name: "acts", Image: "acts:1", SecretEnv: map[string]string{"DSN": "postgres://secret", "EMPTY": ""}}
-	spec.Files = []fsm.File{{Target: "/run/secrets/dsn", Content: "postgres://secret", Secret: true}, {Target: "/etc/app.conf", Content: "plain"}}
+	spec := appspec.Spec{Name: "acts", Image: "acts:1", SecretEnv: map[string]string{"DSN": "postgres://secret", "EMPTY": ""}}
+	spec.Files = []appspec.File{{Target: "/run/secrets/dsn", Content: "postgres://secret", Secret: true}, {Target: "/etc/app.conf", Content: "plain"}}
 	one, err := n.Seal(spec)
 	if err != nil {
 		t.Fatal(err)

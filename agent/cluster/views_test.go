@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The leader's newest entries may all be turns.
@@ -12,7 +13,7 @@ func TestWaitForSeesTurnEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := fsm.NewStore()
 		applyCommand(t, s, 1, fsm.PutNode{Node: fsm.Node{ID: "n1", RaftAddr: "r1", APIAddr: "a1"}})
-		applyCommand(t, s, 2, fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "acts"}.WithDefaults()})
+		applyCommand(t, s, 2, fsm.PutService{Spec: appspec.Spec{Name: "acts", Image: "acts"}.WithDefaults()})
 		n := &Views{Store: s}
 		index := s.View().Applied + 2
 		done := make(chan error, 1)

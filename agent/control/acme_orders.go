@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // acmeOrders tracks the certificate orders in progress in this term.
@@ -85,7 +86,7 @@ func (o *acmeOrders) runOrder(ctx context.Context, name string) {
 	}
 
 	orderCtx, cancel := context.WithTimeoutCause(ctx, orderTimeout,
-		errors.New("the ACME server did not issue the certificate within "+fsm.FormatDuration(orderTimeout)))
+		errors.New("the ACME server did not issue the certificate within "+appspec.FormatDuration(orderTimeout)))
 	defer cancel()
 
 	pair, wait, err := o.cfg.Issuer.Issue(orderCtx, v.ACME, name, func(ctx context.Context, token, keyAuth string) error {

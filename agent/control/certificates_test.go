@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // fakeIssuer issues certificates that are valid for an hour of virtual time.
@@ -164,7 +165,7 @@ func TestCertificatePlanOrdersOnlyWhatIsDue(t *testing.T) {
 			pair := fsm.KeyPair{Chain: []byte{byte(w.index)}, Key: "k", From: w.now,
 				Until: w.now + rapid.Int64Range(1, 5e6).Draw(t, "life")}
 			_ = w.apply(rapid.SampledFrom([]fsm.Command{
-				setACMEServer, fsm.SetACME{By: "bob"}, fsm.PutService{Spec: fsm.Spec{Name: "s" + name[:1], Image: "x", Hosts: []string{name}}.WithDefaults()},
+				setACMEServer, fsm.SetACME{By: "bob"}, fsm.PutService{Spec: appspec.Spec{Name: "s" + name[:1], Image: "x", Hosts: []string{name}}.WithDefaults()},
 				fsm.RemoveService{Name: "s" + name[:1]},
 				fsm.RequestCertificate{Name: name}, fsm.PutCertificate{Names: []string{name}, Pair: pair},
 				fsm.RemoveCertificate{Names: []string{name}},

@@ -8,20 +8,21 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
-func withHost(host string) func(*fsm.Spec) { return func(s *fsm.Spec) { s.Health.Host = host } }
+func withHost(host string) func(*appspec.Spec) { return func(s *appspec.Spec) { s.Health.Host = host } }
 
-func withReadyPath(path string) func(*fsm.Spec) {
-	return func(s *fsm.Spec) { s.Ready = &fsm.Probe{Path: path} }
+func withReadyPath(path string) func(*appspec.Spec) {
+	return func(s *appspec.Spec) { s.Ready = &appspec.Probe{Path: path} }
 }
 
 // withTCPHealth leaves health.host to the other checks.
-func withTCPHealth(s *fsm.Spec) { s.Health.Type, s.Health.Path = fsm.HealthTCP, "" }
+func withTCPHealth(s *appspec.Spec) { s.Health.Type, s.Health.Path = appspec.HealthTCP, "" }
 
 // asCompose gives a spec the long deadlines of a Compose service.
-func asCompose(s *fsm.Spec) {
-	s.Health.StartTimeout, s.Rollout.HealthyWithin = fsm.Duration(10*time.Minute), fsm.Duration(20*time.Minute)
+func asCompose(s *appspec.Spec) {
+	s.Health.StartTimeout, s.Rollout.HealthyWithin = appspec.Duration(10*time.Minute), appspec.Duration(20*time.Minute)
 }
 
 // waitUndisturbed waits for a condition, and fails if a container restarts or loses its traffic meanwhile.
@@ -45,20 +46,20 @@ func (c *readyCluster) expectFailure(revision uint64, want string) {
 }
 
 func TestWrongCheckIsRolledBackWithoutDisturbingContainers(t *testing.T) {
-	unchanged := func(*fsm.Spec) {}
-	defaultPath := func(s *fsm.Spec) { s.Image, s.Health.Path = "photos", "/api/v1/_health" }
-	onlyReadyHasHost := func(s *fsm.Spec) { withTCPHealth(s); withReadyPath("/health")(s) }
+	unchanged := func(*appspec.Spec) {}
+	defaultPath := func(s *appspec.Spec) { s.Image, s.Health.Path = "photos", "/api/v1/_health" }
+	onlyReadyHasHost := func(s *appspec.Spec) { withTCPHealth(s); withReadyPath("/health")(s) }
 	for name, test := range map[string]struct {
-		base, mistake func(*fsm.Spec)
+		base, mistake func(*appspec.Spec)
 		reason        string
 	}{
 		"host":                  {unchanged, withHost(unknownHost), "GET /health returned 404"},
 		"host, default path":    {defaultPath, withHost(unknownHost), "GET /api/v1/_health returned 404"},
 		"host of ready":         {onlyReadyHasHost, withHost(unknownHost), "GET /health returned 404"},
-		"timeout":               {withHost(slowHost), func(s *fsm.Spec) { s.Health.Timeout = fsm.Duration(slowHostDelay / 2) }, "timeout"},
+		"timeout":               {withHost(slowHost), func(s *appspec.Spec) { s.Health.Timeout = appspec.Duration(slowHostDelay / 2) }, "timeout"},
 		"first readiness check": {unchanged, withReadyPath("/typo"), "GET /typo returned 500"},
 		"other readiness check": {withReadyPath("/health"), withReadyPath("/typo"), "GET /typo returned 500"},
-		"rollout.check":         {unchanged, func(s *fsm.Spec) { s.Rollout.Check = &fsm.Probe{Path: "/typo"} }, "GET /typo returned 500"},
+		"rollout.check":         {unchanged, func(s *appspec.Spec) { s.Rollout.Check = &appspec.Probe{Path: "/typo"} }, "GET /typo returned 500"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withReadyCluster(t, specWithImage("acts:1", asCompose, test.base), func(c *readyCluster) {
@@ -96,9 +97,9 @@ func TestNewReadinessCheckNeverGetsTheOldHost(t *testing.T) {
 }
 
 func TestWrongSecretOfAReadinessCheckIsRolledBack(t *testing.T) {
-	withPassword := func(value string) func(*fsm.Spec) {
-		return func(s *fsm.Spec) {
-			s.Ready = &fsm.Probe{Command: []string{"ready", "${secret:PASSWORD}"}}
+	withPassword := func(value string) func(*appspec.Spec) {
+		return func(s *appspec.Spec) {
+			s.Ready = &appspec.Probe{Command: []string{"ready", "${secret:PASSWORD}"}}
 			s.SecretArgs = map[string]string{"PASSWORD": value}
 		}
 	}
@@ -138,9 +139,9 @@ func TestNewReadinessCheckNeedsOnlyThePrimary(t *testing.T) {
 }
 
 func TestLaterEditDoesNotPutAWrongCheckInForce(t *testing.T) {
-	for name, edit := range map[string]func(*fsm.Spec){
-		"same containers": func(s *fsm.Spec) { s.Compress = true },
-		"new containers":  func(s *fsm.Spec) { s.Image = "acts:2" },
+	for name, edit := range map[string]func(*appspec.Spec){
+		"same containers": func(s *appspec.Spec) { s.Compress = true },
+		"new containers":  func(s *appspec.Spec) { s.Image = "acts:2" },
 	} {
 		t.Run(name, func(t *testing.T) {
 			withReadyCluster(t, specWithImage("acts:1"), func(c *readyCluster) {
@@ -159,8 +160,8 @@ func TestLaterEditDoesNotPutAWrongCheckInForce(t *testing.T) {
 
 func TestNewTimeoutSparesTheOldContainers(t *testing.T) {
 	withReadyCluster(t, specWithImage("acts:1", withHost(slowHost)), func(c *readyCluster) {
-		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2", withHost(slowHost), func(s *fsm.Spec) {
-			s.Health.Timeout = fsm.Duration(slowHostDelay / 2)
+		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2", withHost(slowHost), func(s *appspec.Spec) {
+			s.Health.Timeout = appspec.Duration(slowHostDelay / 2)
 		})})
 		c.waitUntil(time.Minute, "the rollback is good", func(v *fsm.State) bool {
 			if !readyRowsAre(1, 2, 3)(v) {
@@ -185,8 +186,8 @@ func TestStoppedServiceIsJudgedWhenItStarts(t *testing.T) {
 }
 
 func TestNewBuildWithAWrongReadinessCheckIsRolledBack(t *testing.T) {
-	for _, order := range []string{"", fsm.StopFirst} {
-		withOrder := func(s *fsm.Spec) { s.Rollout.Order = order }
+	for _, order := range []string{"", appspec.StopFirst} {
+		withOrder := func(s *appspec.Spec) { s.Rollout.Order = order }
 		withReadyCluster(t, specWithImage("acts:1", withOrder), func(c *readyCluster) {
 			c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2", withOrder, withReadyPath("/typo"))})
 			c.waitUntil(5*time.Minute, "the rollback is good", revisionIs(3, fsm.Good))
@@ -196,7 +197,7 @@ func TestNewBuildWithAWrongReadinessCheckIsRolledBack(t *testing.T) {
 }
 
 func TestBuildThatIsNeverReadyIsNotGood(t *testing.T) {
-	stopFirst := func(s *fsm.Spec) { s.Rollout.Order = fsm.StopFirst }
+	stopFirst := func(s *appspec.Spec) { s.Rollout.Order = appspec.StopFirst }
 	withReadyCluster(t, specWithImage("acts:1", withReady, stopFirst), func(c *readyCluster) {
 		c.passIf(func(row fsm.Container) bool { return row.Image == "acts:1" })
 		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2", withReady, stopFirst)})
@@ -207,8 +208,8 @@ func TestBuildThatIsNeverReadyIsNotGood(t *testing.T) {
 }
 
 func TestIgnoredHealthCommandDoesNotFailATrial(t *testing.T) {
-	optional := func(s *fsm.Spec) {
-		s.Health.Command, s.Health.IgnoreAfter = []string{"check"}, fsm.Duration(time.Second)
+	optional := func(s *appspec.Spec) {
+		s.Health.Command, s.Health.IgnoreAfter = []string{"check"}, appspec.Duration(time.Second)
 	}
 	withReadyCluster(t, specWithImage("acts:1", optional), func(c *readyCluster) {
 		c.stopLeader()
@@ -219,10 +220,10 @@ func TestIgnoredHealthCommandDoesNotFailATrial(t *testing.T) {
 		c.lead("a")
 		c.waitUntil(10*time.Second, "the command is ignored", allPass(3))
 
-		longer := func(s *fsm.Spec) { s.Health.Timeout *= 2 }
+		longer := func(s *appspec.Spec) { s.Health.Timeout *= 2 }
 		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:1", optional, longer)})
 		c.waitUndisturbed(10*time.Second, "revision 2 is good", revisionIs(2, fsm.Good))
-		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:1", optional, longer, func(s *fsm.Spec) { s.Health.IgnoreAfter = 0 })})
+		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:1", optional, longer, func(s *appspec.Spec) { s.Health.IgnoreAfter = 0 })})
 		c.waitUndisturbed(time.Minute, "the rollback is good", revisionIs(4, fsm.Good))
 		c.expectFailure(3, "health.command exited with code 1")
 	})
@@ -250,7 +251,7 @@ func TestNewBuildKeepsTheOldReadinessCheckUntilItsOwnPasses(t *testing.T) {
 
 func TestShorterStartTimeoutWaitsForTheNextBuild(t *testing.T) {
 	withReadyCluster(t, specWithImage("acts:1", asCompose), func(c *readyCluster) {
-		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:1", func(s *fsm.Spec) { s.Health.StartTimeout = fsm.Duration(time.Second) })})
+		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:1", func(s *appspec.Spec) { s.Health.StartTimeout = appspec.Duration(time.Second) })})
 		c.waitUntil(5*time.Second, "revision 2 is good", revisionIs(2, fsm.Good))
 		row, _ := c.View().Container("acts", 1)
 		if got := time.Duration(startLimit(c.View(), row)) * time.Millisecond; got != 10*time.Minute {

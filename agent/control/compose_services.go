@@ -5,6 +5,7 @@ import (
 
 	"orch/agent/control/health"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Under Compose, a container is neither moved nor replaced while it runs, so applications keep state
@@ -12,7 +13,7 @@ import (
 
 // marksOf returns the marks of a revision. One that has none may still come from a Compose file, through
 // an earlier release or 'orchctl get'. That is recognized by what the conversion always sets.
-func marksOf(r fsm.Revision) fsm.SpecMarks {
+func marksOf(r fsm.Revision) appspec.SpecMarks {
 	if r.Marks.Compose {
 		return r.Marks
 	}
@@ -20,5 +21,5 @@ func marksOf(r fsm.Revision) fsm.SpecMarks {
 	compose := s.Project != "" && s.ReadOnly != nil && (s.Init != nil || s.DefaultsLevel == 0)
 	// Converted checks have this health.silence, which a check in x-orch does not inherit.
 	guessed := compose && time.Duration(s.Health.Silence) == health.ClosedPortLimit
-	return fsm.SpecMarks{Compose: compose, GuessedCheck: guessed}
+	return appspec.SpecMarks{Compose: compose, GuessedCheck: guessed}
 }

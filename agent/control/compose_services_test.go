@@ -9,28 +9,29 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // composeSpec returns a service with one container, as the conversion of a Compose file leaves it.
-func composeSpec(name string) fsm.Spec {
-	return fsm.Spec{
-		Name: name, Image: name + ":1", Project: "shop", ReadOnly: new(false), Init: new(false), DefaultsLevel: fsm.ComposeLevel,
-		Private: true, Scale: fsm.Scale{Min: 1, Max: 1},
-		Health: fsm.Health{Type: fsm.HealthTCP, StartTimeout: fsm.Duration(10 * time.Minute), Silence: fsm.Duration(5 * time.Minute)},
+func composeSpec(name string) appspec.Spec {
+	return appspec.Spec{
+		Name: name, Image: name + ":1", Project: "shop", ReadOnly: new(false), Init: new(false), DefaultsLevel: appspec.ComposeLevel,
+		Private: true, Scale: appspec.Scale{Min: 1, Max: 1},
+		Health: appspec.Health{Type: appspec.HealthTCP, StartTimeout: appspec.Duration(10 * time.Minute), Silence: appspec.Duration(5 * time.Minute)},
 	}.WithDefaults()
 }
 
 func TestSingleComposeContainersAreNotRebalanced(t *testing.T) {
 	for name, tc := range map[string]struct {
-		change func(*fsm.Spec)
+		change func(*appspec.Spec)
 		moves  bool
 	}{
-		"compose":            {func(*fsm.Spec) {}, false},
-		"before level 12":    {func(s *fsm.Spec) { s.Init, s.DefaultsLevel = nil, 0 }, false},
-		"may scale":          {func(s *fsm.Spec) { s.Scale.Max = 5 }, false},
-		"two containers":     {func(s *fsm.Spec) { s.Scale.Min, s.Scale.Max = 2, 2 }, true},
-		"spec of a project":  {func(s *fsm.Spec) { s.Init = nil }, true},
-		"spec of no project": {func(s *fsm.Spec) { s.Project = "" }, true},
+		"compose":            {func(*appspec.Spec) {}, false},
+		"before level 12":    {func(s *appspec.Spec) { s.Init, s.DefaultsLevel = nil, 0 }, false},
+		"may scale":          {func(s *appspec.Spec) { s.Scale.Max = 5 }, false},
+		"two containers":     {func(s *appspec.Spec) { s.Scale.Min, s.Scale.Max = 2, 2 }, true},
+		"spec of a project":  {func(s *appspec.Spec) { s.Init = nil }, true},
+		"spec of no project": {func(s *appspec.Spec) { s.Project = "" }, true},
 	} {
 		c := newLifecycleCluster(t)
 		c.apply(fsm.DrainNode{ID: "c", Deadline: c.now + 1e9})
@@ -56,7 +57,7 @@ func TestGuessedCheckReplacesOnlyAfterMinutes(t *testing.T) {
 				_, stop := c.startLeader("b")
 				spec := composeSpec("acts")
 				if fallback {
-					spec.Health.Type, spec.Health.Fallback, spec.Health.Failures = fsm.HealthImage, fsm.HealthTCP, 30
+					spec.Health.Type, spec.Health.Fallback, spec.Health.Failures = appspec.HealthImage, appspec.HealthTCP, 30
 					setHealthCommand(c, func(fsm.Container) (ExecResult, error) { return ExecResult{}, ErrNoHealthCommand })
 				}
 				c.mustPropose(fsm.PutService{Spec: spec})
@@ -87,13 +88,13 @@ func TestGuessedCheckReplacesOnlyAfterMinutes(t *testing.T) {
 func TestWrittenChecksAndExitsReplaceAtOnce(t *testing.T) {
 	closePort := func(c *fakeCluster, row fsm.Container) { c.net.stop(rowAddr(row)) }
 	for name, tc := range map[string]struct {
-		change func(*fsm.Spec)
+		change func(*appspec.Spec)
 		fail   func(*fakeCluster, fsm.Container)
 	}{
-		"check in x-orch":    {func(s *fsm.Spec) { s.Health.Silence = 0 }, closePort},
-		"failures in x-orch": {func(s *fsm.Spec) { s.Health.Failures = 2 }, closePort},
-		"spec file":          {func(s *fsm.Spec) { s.ReadOnly = nil }, closePort},
-		"exit": {func(*fsm.Spec) {}, func(c *fakeCluster, row fsm.Container) {
+		"check in x-orch":    {func(s *appspec.Spec) { s.Health.Silence = 0 }, closePort},
+		"failures in x-orch": {func(s *appspec.Spec) { s.Health.Failures = 2 }, closePort},
+		"spec file":          {func(s *appspec.Spec) { s.ReadOnly = nil }, closePort},
+		"exit": {func(*appspec.Spec) {}, func(c *fakeCluster, row fsm.Container) {
 			closePort(c, row)
 			c.waitUntil(3*time.Second, "out of rotation", healthyRows(0))
 			c.mustPropose(observationOf(row, fsm.Stopped))
@@ -116,7 +117,7 @@ func TestServerThatClosesItsPortBeforeItExitsIsRestarted(t *testing.T) {
 	c := newLifecycleCluster(t)
 	c.apply(fsm.SetLevel{Level: fsm.ProjectLevel, Seen: c.s.Applied})
 	spec := composeSpec("web")
-	spec.Restart = fsm.RestartOnFailure
+	spec.Restart = appspec.RestartOnFailure
 	c.deploy(spec)
 	c.advance(11 * time.Minute)
 	c.apply(fsm.SetStatus{Row: c.s.Rows("web")[0].Row(), Reason: "stopped accepting connections: "})
@@ -126,7 +127,7 @@ func TestServerThatClosesItsPortBeforeItExitsIsRestarted(t *testing.T) {
 
 func TestStopFirstServiceNeverHasTwoContainers(t *testing.T) {
 	spec := composeSpec("redis")
-	spec.Rollout.Order = fsm.StopFirst
+	spec.Rollout.Order = appspec.StopFirst
 	for name, disturb := range map[string]func(*lifecycleCluster, fsm.Container){
 		"restart": func(c *lifecycleCluster, _ fsm.Container) { c.apply(fsm.PutService{Spec: spec, Restart: "again"}) },
 		"drain": func(c *lifecycleCluster, row fsm.Container) {
@@ -157,22 +158,22 @@ func TestStopFirstServiceNeverHasTwoContainers(t *testing.T) {
 }
 
 func TestOptionalDependencyIsAwaitedUntilItFails(t *testing.T) {
-	db := fsm.Spec{Name: "db", Image: "db:1", Health: fsm.Health{StartTimeout: fsm.Duration(time.Hour)}}
+	db := appspec.Spec{Name: "db", Image: "db:1", Health: appspec.Health{StartTimeout: appspec.Duration(time.Hour)}}
 	dbAfterMigration := db
-	dbAfterMigration.DependsOn = map[string]string{"migrate": fsm.ConditionCompleted}
-	onMigration := dependent("app:1", "migrate", fsm.ConditionCompleted+fsm.OptionalSuffix)
-	onDB := dependent("app:1", "db", fsm.ConditionHealthy+fsm.OptionalSuffix)
+	dbAfterMigration.DependsOn = map[string]string{"migrate": appspec.ConditionCompleted}
+	onMigration := dependent("app:1", "migrate", appspec.ConditionCompleted+appspec.OptionalSuffix)
+	onDB := dependent("app:1", "db", appspec.ConditionHealthy+appspec.OptionalSuffix)
 	for name, tc := range map[string]struct {
-		specs    []fsm.Spec
+		specs    []appspec.Spec
 		then     func(*lifecycleCluster)
 		warnings int
 	}{
-		"completes":                {[]fsm.Spec{migration("m"), onMigration}, func(c *lifecycleCluster) { c.exit("migrate", true) }, 0},
-		"fails":                    {[]fsm.Spec{migration("m"), onMigration}, func(c *lifecycleCluster) { c.exit("migrate", false) }, 1},
-		"waits for one that fails": {[]fsm.Spec{migration("m"), dbAfterMigration, onDB}, func(c *lifecycleCluster) { c.exit("migrate", false) }, 1},
-		"is removed":               {[]fsm.Spec{db, onDB}, func(c *lifecycleCluster) { c.apply(fsm.RemoveService{Name: "db"}) }, 1},
-		"is stopped":               {[]fsm.Spec{db, onDB}, func(c *lifecycleCluster) { c.apply(fsm.StopService{Service: "db", Stopped: true}) }, 1},
-		"keeps crashing": {[]fsm.Spec{db, onDB}, func(c *lifecycleCluster) {
+		"completes":                {[]appspec.Spec{migration("m"), onMigration}, func(c *lifecycleCluster) { c.exit("migrate", true) }, 0},
+		"fails":                    {[]appspec.Spec{migration("m"), onMigration}, func(c *lifecycleCluster) { c.exit("migrate", false) }, 1},
+		"waits for one that fails": {[]appspec.Spec{migration("m"), dbAfterMigration, onDB}, func(c *lifecycleCluster) { c.exit("migrate", false) }, 1},
+		"is removed":               {[]appspec.Spec{db, onDB}, func(c *lifecycleCluster) { c.apply(fsm.RemoveService{Name: "db"}) }, 1},
+		"is stopped":               {[]appspec.Spec{db, onDB}, func(c *lifecycleCluster) { c.apply(fsm.StopService{Service: "db", Stopped: true}) }, 1},
+		"keeps crashing": {[]appspec.Spec{db, onDB}, func(c *lifecycleCluster) {
 			for range 3 {
 				c.exit("db", false)
 			}
@@ -199,18 +200,18 @@ func TestOptionalDependencyThatIsCreatedStoppedIsAwaited(t *testing.T) {
 	c := newLifecycleCluster(t)
 	c.apply(fsm.SetLevel{Level: fsm.ProjectLevel, Seen: c.s.Applied})
 	c.apply(fsm.PutService{Spec: migration("m").WithDefaults(), Stopped: true})
-	c.deploy(dependent("app:1", "migrate", fsm.ConditionCompleted+fsm.OptionalSuffix))
+	c.deploy(dependent("app:1", "migrate", appspec.ConditionCompleted+appspec.OptionalSuffix))
 	c.wantStarts("app:1", 0)
 }
 
 func TestMarksOutrankTheValuesOfASpec(t *testing.T) {
-	both, written := fsm.SpecMarks{Compose: true, GuessedCheck: true}, fsm.SpecMarks{Compose: true}
+	both, written := appspec.SpecMarks{Compose: true, GuessedCheck: true}, appspec.SpecMarks{Compose: true}
 	for name, tc := range map[string]struct {
 		revision fsm.Revision
-		want     fsm.SpecMarks
+		want     appspec.SpecMarks
 	}{
 		"unmarked conversion":           {fsm.Revision{Spec: composeSpec("web")}, both},
-		"unmarked spec file":            {fsm.Revision{}, fsm.SpecMarks{}},
+		"unmarked spec file":            {fsm.Revision{}, appspec.SpecMarks{}},
 		"written check of five minutes": {fsm.Revision{Spec: composeSpec("web"), Marks: written}, written},
 		"marked, with other values":     {fsm.Revision{Marks: both}, both},
 	} {
@@ -222,7 +223,7 @@ func TestMarksOutrankTheValuesOfASpec(t *testing.T) {
 
 func TestFailedHealthcheckIsNotTreatedAsItsGuessedFallback(t *testing.T) {
 	spec := composeSpec("acts")
-	spec.Health.Type, spec.Health.Fallback = fsm.HealthImage, fsm.HealthTCP
+	spec.Health.Type, spec.Health.Fallback = appspec.HealthImage, appspec.HealthTCP
 	withRolledOutService(t, spec, func(c *fakeCluster, _ func(string)) {
 		c.failChecks(503, currentContainers())
 		c.waitUntil(30*time.Second, "replaced", firstRowReplaced)

@@ -12,6 +12,7 @@ import (
 
 	"orch/agent/control/probe"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Proposer commits commands on the leader. Refusals are the sentinel errors of fsm. Any other error
@@ -124,7 +125,7 @@ type Config struct {
 	// ListensOnNetwork reports whether it is known to listen there at another address. It may be nil.
 	ListensOnNetwork func(ctx context.Context, row fsm.Container, port int) bool
 	// Unseal decrypts the secrets of a spec, to hide them in a container's response to a probe.
-	Unseal func(fsm.Spec) (fsm.Spec, error)
+	Unseal func(appspec.Spec) (appspec.Spec, error)
 	// ObserveReboot queries all nodes. If it is nil, a rolling reboot does not advance.
 	ObserveReboot func(context.Context, *fsm.State) RebootObservation
 	// HasImage makes a node look for an image in its engine, and correct its report. If it is nil, reports are trusted.
@@ -165,7 +166,7 @@ func New(cfg Config, views Views, prop Proposer, members Members, peers Peers, v
 		cfg.Stable = defaultStableTime
 	}
 	if cfg.Unseal == nil {
-		cfg.Unseal = func(s fsm.Spec) (fsm.Spec, error) { return s, nil }
+		cfg.Unseal = func(s appspec.Spec) (appspec.Spec, error) { return s, nil }
 	}
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	return &Control{
@@ -188,4 +189,4 @@ func (c *Control) Suspect(service string, number int, generation uint64) {
 
 // probeTimeout returns the health check timeout of a spec. If the user has set it longer than the
 // interval, the next probe waits for the previous one to finish.
-func (c *Control) probeTimeout(s fsm.Spec) time.Duration { return time.Duration(s.Health.Timeout) }
+func (c *Control) probeTimeout(s appspec.Spec) time.Duration { return time.Duration(s.Health.Timeout) }

@@ -5,12 +5,14 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
-func slowStarter(image string) fsm.Spec {
-	return fsm.Spec{Name: "db", Image: image, DefaultsLevel: fsm.ComposeLevel, Restart: fsm.RestartOnFailure,
-		Health:  fsm.Health{Type: fsm.HealthTCP, StartTimeout: fsm.Duration(10 * time.Minute)},
-		Volumes: []fsm.Volume{{Name: "data", Target: "/data", Scope: fsm.ScopeCluster}}}
+func slowStarter(image string) appspec.Spec {
+	return appspec.Spec{Name: "db", Image: image, DefaultsLevel: appspec.ComposeLevel,
+		Restart: appspec.RestartOnFailure,
+		Health:  appspec.Health{Type: appspec.HealthTCP, StartTimeout: appspec.Duration(10 * time.Minute)},
+		Volumes: []appspec.Volume{{Name: "data", Target: "/data", Scope: appspec.ScopeCluster}}}
 }
 
 // crashFor makes each container of an image exit within a second of its start.
@@ -55,7 +57,7 @@ func TestSlowStartAfterEarlyCrashesIsNotRolledBack(t *testing.T) {
 func TestFirstRevisionRecoversFromCrashLoop(t *testing.T) {
 	c := newLifecycleCluster(t)
 	c.unhealthy["db"] = true
-	c.deploy(slowStarter("db:1"), dependent("app:1", "db", fsm.ConditionHealthy))
+	c.deploy(slowStarter("db:1"), dependent("app:1", "db", appspec.ConditionHealthy))
 	c.crashFor(3*time.Minute, "db:1", false)
 	c.wantNewest("db", 1, fsm.Failed, "keeps crashing: it exited")
 	c.wantWait("app", "but it has failed", true)

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // revisionsToFetch returns the revisions whose images a rollback with data must have to go on. Once it restores
@@ -68,7 +69,7 @@ func dataRollbackImages(v *fsm.State, h fsm.ProjectHistory) (required []required
 }
 
 // possibleNodes returns the nodes on which a service may start after a rollback.
-func possibleNodes(v *fsm.State, spec fsm.Spec) (nodes []fsm.Node) {
+func possibleNodes(v *fsm.State, spec appspec.Spec) (nodes []fsm.Node) {
 	for _, n := range v.Nodes {
 		if isEligible(spec, n) || (!isDown(n.Status) && hostsService(v, spec, n.ID)) {
 			nodes = append(nodes, n)
@@ -78,7 +79,7 @@ func possibleNodes(v *fsm.State, spec fsm.Spec) (nodes []fsm.Node) {
 }
 
 // hostsService reports whether a node has a container of a service, or a volume of the spec.
-func hostsService(v *fsm.State, spec fsm.Spec, node string) bool {
+func hostsService(v *fsm.State, spec appspec.Spec, node string) bool {
 	return hasRowOn(v, spec.Name, node) || slices.ContainsFunc(v.Volumes, func(r fsm.VolumeRecord) bool {
 		_, mounted := spec.Volume(r.Name())
 		return mounted && r.Node == node

@@ -5,11 +5,12 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestDrainRemainderEndsOnlyWhenTheDataHasMoved(t *testing.T) {
 	for _, stopped := range []bool{false, true} {
-		m := newVolumeModel(t, false, dataSpec("db", fsm.ScopeCluster, 1, "data"))
+		m := newVolumeModel(t, false, dataSpec("db", appspec.ScopeCluster, 1, "data"))
 		m.runUntil("it runs", m.settled)
 		source, _ := m.s.Volume("data")
 		if stopped { // no container shows that the node is still needed

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // mustMove reports whether a row has to move to another node.
@@ -70,7 +71,7 @@ func (s replicaSet) freeSlots(v *fsm.State) int {
 
 // isEligible reports whether a node can receive containers of a service. Suspect nodes count, so
 // that a brief suspicion does not cancel a move.
-func isEligible(spec fsm.Spec, n fsm.Node) bool {
+func isEligible(spec appspec.Spec, n fsm.Node) bool {
 	return !isDown(n.Status) && !n.Leaving() && n.Matches(spec)
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"orch/agent/control/health"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // planModel runs the leader's plans against nodes that follow the desired state. Containers also
@@ -22,13 +23,13 @@ type planModel struct {
 	hungNode string
 }
 
-func newPlanModel(t rapid.TB, specs ...fsm.Spec) *planModel {
+func newPlanModel(t rapid.TB, specs ...appspec.Spec) *planModel {
 	m := &planModel{volumeModel: newVolumeModel(t, false), fails: func(fsm.Container) bool { return false }}
 	m.putServices(specs...)
 	return m
 }
 
-func (m *planModel) putServices(specs ...fsm.Spec) {
+func (m *planModel) putServices(specs ...appspec.Spec) {
 	for _, spec := range specs {
 		if !m.tryApply(fsm.PutService{Spec: spec}) {
 			m.t.Fatalf("service %s was refused", spec.Name)
@@ -123,16 +124,16 @@ func (m *planModel) wantUpcoming(what, reason string) Pending {
 	return all[i]
 }
 
-func onePerNode(containers int) fsm.Spec {
+func onePerNode(containers int) appspec.Spec {
 	s := dataSpec("web", "", containers)
 	s.Scale.PerNode = 1
 	return s
 }
 
 func TestContainersOfADeadDaemonAreReplacedStartFirst(t *testing.T) {
-	for name, spec := range map[string]fsm.Spec{
+	for name, spec := range map[string]appspec.Spec{
 		"no volume":     dataSpec("web", "", 6),
-		"a node volume": dataSpec("web", fsm.ScopeNode, 6, "cache"),
+		"a node volume": dataSpec("web", appspec.ScopeNode, 6, "cache"),
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := newPlanModel(t, spec)
@@ -160,14 +161,14 @@ func TestRestartsOfADaemonReplaceNothing(t *testing.T) {
 
 func TestDeadDaemonKeepsContainersThatMustNotRunTwice(t *testing.T) {
 	stopFirst := dataSpec("db", "", 2)
-	stopFirst.Rollout.Order = fsm.StopFirst
+	stopFirst.Rollout.Order = appspec.StopFirst
 	for name, c := range map[string]struct {
-		spec   fsm.Spec
+		spec   appspec.Spec
 		reason string
 	}{
-		"cluster volume":        {dataSpec("db", fsm.ScopeCluster, 1, "data"), "its data is on that node"},
-		"shared cluster volume": {dataSpec("db", fsm.ScopeCluster, 2, "data"), "its data is on that node"},
-		"replica volume":        {dataSpec("db", fsm.ScopeReplica, 2, "data"), "its data is on that node"},
+		"cluster volume":        {dataSpec("db", appspec.ScopeCluster, 1, "data"), "its data is on that node"},
+		"shared cluster volume": {dataSpec("db", appspec.ScopeCluster, 2, "data"), "its data is on that node"},
+		"replica volume":        {dataSpec("db", appspec.ScopeReplica, 2, "data"), "its data is on that node"},
 		"volume without scope":  {dataSpec("db", "", 2, "data"), "its data is on that node"},
 		"stop-first":            {stopFirst, "rollout.order"},
 	} {
@@ -181,7 +182,7 @@ func TestDeadDaemonKeepsContainersThatMustNotRunTwice(t *testing.T) {
 }
 
 func TestDegradedContainerOnSharedStorageStaysBecauseItMayWrite(t *testing.T) {
-	m := newPlanModel(t, dataSpec("db", fsm.ScopeCluster, 2, "data"))
+	m := newPlanModel(t, dataSpec("db", appspec.ScopeCluster, 2, "data"))
 	m.tryApply(fsm.ShareVolumes{Node: "a", With: "b", Shared: true})
 	m.setStatus("a", fsm.NodeDead)
 	m.run(3*replaceAfter, m.checkUnchanged())

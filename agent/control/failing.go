@@ -6,6 +6,7 @@ import (
 
 	"orch/agent/control/health"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // A row that passes its health check but fails requests is marked by a node (fsm.ReportFailing), and
@@ -71,7 +72,7 @@ func upcomingFailing(v *fsm.State, sv fsm.Service, row fsm.Container, now int64)
 
 	if delay := timeUntilRestart(v, sv, row, now); delay > 0 {
 		reason := "it fails requests; a service replaces one such container in " +
-			fsm.FormatDuration(health.FailingReplaceInterval)
+			appspec.FormatDuration(health.FailingReplaceInterval)
 		return pendingRow("replace", row, "", reason, delay), true
 	}
 	return pendingRow("replace", row, "", "it fails requests; waiting for a healthy stand-in", noDueTime), true

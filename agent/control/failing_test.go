@@ -8,10 +8,11 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // withRolledOutService runs a test once a service is rolled out. elect replaces the leader.
-func withRolledOutService(t *testing.T, s fsm.Spec, test func(c *fakeCluster, elect func(node string))) {
+func withRolledOutService(t *testing.T, s appspec.Spec, test func(c *fakeCluster, elect func(node string))) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b", "c")
@@ -68,7 +69,7 @@ func TestFailingRowsAreReplacedStartFirstAndTenMinutesApart(t *testing.T) {
 
 func TestFailingRowWithoutStandInIsOnlyMarkedWhileItsReporterLives(t *testing.T) {
 	s := testSpec(2)
-	s.Rollout.Order = fsm.StopFirst
+	s.Rollout.Order = appspec.StopFirst
 	withRolledOutService(t, s, func(c *fakeCluster, _ func(string)) {
 		c.markFailing(1, "c")
 		marked := c.View().Containers

@@ -12,6 +12,7 @@ import (
 
 	"orch/agent/control/probe"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // fakeCluster is a real state store behind an in-process log, with fake nodes, gossip and Raft. Use
@@ -353,16 +354,16 @@ func (c *fakeCluster) sameGenerations(want map[int]uint64) func(*fsm.State) bool
 
 // testSpec returns the spec of the service under test, with at least n containers. Unresponsive
 // containers are replaced quickly, and healthy ones count as steady immediately.
-func testSpec(n int) fsm.Spec {
-	s := fsm.Spec{Name: "acts", Image: "acts:1"}.WithDefaults()
-	s.Health.Path, s.Health.Silence = "/health", fsm.Duration(time.Second)
-	s.Rollout.Steady = fsm.Duration(time.Millisecond)
+func testSpec(n int) appspec.Spec {
+	s := appspec.Spec{Name: "acts", Image: "acts:1"}.WithDefaults()
+	s.Health.Path, s.Health.Silence = "/health", appspec.Duration(time.Second)
+	s.Rollout.Steady = appspec.Duration(time.Millisecond)
 	s.Scale.Min = n
 	return s
 }
 
 // crashingSpec is testSpec with the health path of acts, on which a 500 is a crash.
-func crashingSpec(n int) fsm.Spec {
+func crashingSpec(n int) appspec.Spec {
 	s := testSpec(n)
 	s.Image, s.Health.Path = "photos", "/api/v1/_health"
 	return s

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The defaults of rollout.steady and rollout.healthy_within.
@@ -16,12 +17,12 @@ const (
 )
 
 // beginWatchedUpdate returns once the first container of revision 2 is healthy.
-func beginWatchedUpdate(c *fakeCluster, limit fsm.Percent, order string) {
+func beginWatchedUpdate(c *fakeCluster, limit appspec.Percent, order string) {
 	c.mustPropose(fsm.SetLevel{Level: fsm.ExplicitSettingsLevel, Seen: c.View().Applied})
-	c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2", func(s *fsm.Spec) {
-		s.Rollout = fsm.Rollout{
+	c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2", func(s *appspec.Spec) {
+		s.Rollout = appspec.Rollout{
 			Parallel: 1, Order: order, MaxErrors: limit,
-			Steady: fsm.Duration(defaultSteady), HealthyWithin: fsm.Duration(defaultHealthyWithin),
+			Steady: appspec.Duration(defaultSteady), HealthyWithin: appspec.Duration(defaultHealthyWithin),
 		}
 	})})
 
@@ -45,7 +46,7 @@ func reportFirstResponse(c *fakeCluster, node string, first fsm.FirstResponse) {
 // timeUpdate returns how long an update of three containers takes in virtual time, and its reason. The reports are
 // two seconds apart.
 func timeUpdate(
-	t *testing.T, limit fsm.Percent, order string, reports ...fsm.FirstResponse,
+	t *testing.T, limit appspec.Percent, order string, reports ...fsm.FirstResponse,
 ) (took time.Duration, reason string) {
 	withDeployedService(t, 3, nil, func(c *fakeCluster, _ func()) {
 		beginWatchedUpdate(c, limit, order)
@@ -68,7 +69,7 @@ func TestWaitForFirstResponseIsBounded(t *testing.T) {
 	const onePass = time.Second
 
 	for name, tc := range map[string]struct {
-		limit   fsm.Percent
+		limit   appspec.Percent
 		order   string
 		reports []fsm.FirstResponse
 		waits   bool
@@ -78,7 +79,7 @@ func TestWaitForFirstResponseIsBounded(t *testing.T) {
 		"a long poll after that": {"5%", "", []fsm.FirstResponse{seen, awaited}, false},
 		"no limit":               {"", "", []fsm.FirstResponse{awaited}, false},
 		"only long polls":        {"5%", "", []fsm.FirstResponse{awaited}, true},
-		"they stop first":        {"5%", fsm.StopFirst, []fsm.FirstResponse{awaited}, true},
+		"they stop first":        {"5%", appspec.StopFirst, []fsm.FirstResponse{awaited}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withoutTraffic, _ := timeUpdate(t, tc.limit, tc.order)
@@ -178,7 +179,9 @@ func TestRollbackWaitsForNoResponse(t *testing.T) {
 	withDeployedService(t, 2, nil, func(c *fakeCluster, _ func()) {
 		beginWatchedUpdate(c, "5%", "")
 		reportFirstResponse(c, "a", fsm.FirstResponseAwaited)
-		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:3", func(s *fsm.Spec) { s.Rollout.MaxErrors = "5%" })})
+		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:3", func(s *appspec.Spec) {
+			s.Rollout.MaxErrors = "5%"
+		})})
 
 		c.mustPropose(fsm.RollBack{Service: "acts", Left: 3, To: 2, By: "alice"})
 		reportFirstResponse(c, "a", fsm.FirstResponseAwaited)

@@ -12,6 +12,7 @@ import (
 	"orch/agent/control/health"
 	"orch/agent/control/probe"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // errProbeUnavailable means that a health check could not be run, which says nothing about the
@@ -41,17 +42,17 @@ func (c *Control) checkHealth(ctx context.Context, v *fsm.State, row fsm.Contain
 	s := sv.SpecOf(row)
 	n, _ := v.Node(row.Node)
 	switch healthType := s.HealthType(); {
-	case !checksOnOwner(s) && healthType != fsm.HealthNone:
+	case !checksOnOwner(s) && healthType != appspec.HealthNone:
 	case isDown(n.Status) && row.Node != c.cfg.Node: // the node cannot report on the container, so try its port
-		s.Health.Type, s.Health.Port = fsm.HealthTCP, 0
-	case healthType == fsm.HealthNone:
+		s.Health.Type, s.Health.Port = appspec.HealthTCP, 0
+	case healthType == appspec.HealthNone:
 		return nil
 	case row.Node == c.cfg.Node && !s.ChecksByCommand():
 	case row.Node == c.cfg.Node:
 		if err := c.runHealthCommand(ctx, row, s); !errors.Is(err, ErrNoHealthCommand) {
 			return err
 		}
-		if s.Health.Type = cmp.Or(s.Health.Fallback, fsm.HealthNone); s.Health.Type == fsm.HealthNone {
+		if s.Health.Type = cmp.Or(s.Health.Fallback, appspec.HealthNone); s.Health.Type == appspec.HealthNone {
 			return nil
 		}
 
@@ -69,13 +70,15 @@ func (c *Control) checkHealth(ctx context.Context, v *fsm.State, row fsm.Contain
 }
 
 // checksOnOwner reports whether only a container's own node can run its health check.
-func checksOnOwner(s fsm.Spec) bool { return s.ChecksByCommand() || s.HealthPort() != s.ContainerPort }
+func checksOnOwner(s appspec.Spec) bool {
+	return s.ChecksByCommand() || s.HealthPort() != s.ContainerPort
+}
 
 // runHealthCommand runs the health command of a row on this node. own is the spec of its build. It
 // returns ErrNoHealthCommand if health.fallback applies.
-func (c *Control) runHealthCommand(ctx context.Context, row fsm.Container, own fsm.Spec) error {
+func (c *Control) runHealthCommand(ctx context.Context, row fsm.Container, own appspec.Spec) error {
 	timeout, name := c.probeTimeout(own), "health.command"
-	if own.HealthType() == fsm.HealthImage {
+	if own.HealthType() == appspec.HealthImage {
 		name = "the image's HEALTHCHECK"
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)

@@ -12,10 +12,11 @@ import (
 	"orch/agent/control/health"
 	"orch/agent/control/probe"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // withHealthCheck runs test on three nodes with three containers that use health check h.
-func withHealthCheck(t *testing.T, h fsm.Health, test func(c *fakeCluster)) {
+func withHealthCheck(t *testing.T, h appspec.Health, test func(c *fakeCluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b", "c")
@@ -38,7 +39,7 @@ func setHealthCommand(c *fakeCluster, f func(row fsm.Container) (ExecResult, err
 
 // The command's result counts. Being unable to run it does not.
 func TestHealthCommandRunsOnOwningNode(t *testing.T) {
-	withHealthCheck(t, fsm.Health{Command: []string{"ready"}}, func(c *fakeCluster) {
+	withHealthCheck(t, appspec.Health{Command: []string{"ready"}}, func(c *fakeCluster) {
 		gens := c.generations()
 		unchanged := func(*fsm.State) bool { return c.sameGenerations(gens)(nil) && healthyRows(3)(c.View()) }
 		setHealthCommand(c, func(fsm.Container) (ExecResult, error) { return ExecResult{}, errors.New("no engine") })
@@ -64,7 +65,7 @@ func TestHealthCommandRunsOnOwningNode(t *testing.T) {
 
 // A timeout may only mean that the container is busy.
 func TestHealthCommandTimeoutCountsAsUnresponsive(t *testing.T) {
-	withHealthCheck(t, fsm.Health{Command: []string{"ready"}}, func(c *fakeCluster) {
+	withHealthCheck(t, appspec.Health{Command: []string{"ready"}}, func(c *fakeCluster) {
 		timedOut := func(row fsm.Container) (ExecResult, error) { return ExecResult{Code: 137, Late: row.Node == "b"}, nil }
 		setHealthCommand(c, func(row fsm.Container) (result ExecResult, err error) {
 			if row.Node == "b" {
@@ -83,9 +84,9 @@ func TestHealthCommandTimeoutCountsAsUnresponsive(t *testing.T) {
 // An orchd that stops or hands over kills the commands that are running.
 func TestCanceledCheckIsNoFailure(t *testing.T) {
 	command := []string{"ready"}
-	for name, change := range map[string]func(*fsm.Spec){
-		"command": func(s *fsm.Spec) { s.Health.Command, s.Ready = command, &fsm.Probe{Command: command} },
-		"network": func(s *fsm.Spec) { s.Ready = &fsm.Probe{Path: "/primary"} },
+	for name, change := range map[string]func(*appspec.Spec){
+		"command": func(s *appspec.Spec) { s.Health.Command, s.Ready = command, &appspec.Probe{Command: command} },
+		"network": func(s *appspec.Spec) { s.Ready = &appspec.Probe{Path: "/primary"} },
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newFakeCluster(t, "a")
@@ -109,7 +110,7 @@ func TestCanceledCheckIsNoFailure(t *testing.T) {
 // While a node is down, the leader tries the port instead, on which a container need not listen.
 func TestReturningNodeRunsItsHealthCommand(t *testing.T) {
 	c := newFakeCluster(t, "a", "b")
-	c.mustPropose(fsm.PutService{Spec: specWithImage("db:1", func(s *fsm.Spec) { s.Health.Command = []string{"ready"} })})
+	c.mustPropose(fsm.PutService{Spec: specWithImage("db:1", func(s *appspec.Spec) { s.Health.Command = []string{"ready"} })})
 	node, _ := c.View().Node("b")
 	c.mustPropose(fsm.SetNodeStatus{ID: "b", Seen: node.Index, Status: fsm.NodeDead})
 	owner := c.newControl("b")
@@ -122,7 +123,7 @@ func TestReturningNodeRunsItsHealthCommand(t *testing.T) {
 // Containers whose health check does not use the network count as healthy while they run, and are
 // recreated elsewhere when their node is lost.
 func TestContainersWithoutNetworkCheckAreReplacedWithTheirNode(t *testing.T) {
-	for name, h := range map[string]fsm.Health{"none": {Type: fsm.HealthNone}, "command": {Command: []string{"ready"}}} {
+	for name, h := range map[string]appspec.Health{"none": {Type: appspec.HealthNone}, "command": {Command: []string{"ready"}}} {
 		t.Run(name, func(t *testing.T) {
 			withHealthCheck(t, h, func(c *fakeCluster) {
 				c.net.container("b:8001").setFaults(true, false)
@@ -140,7 +141,7 @@ func TestContainersWithoutNetworkCheckAreReplacedWithTheirNode(t *testing.T) {
 }
 
 func TestHealthIntervalAppliesOnlyToHealthyContainers(t *testing.T) {
-	withHealthCheck(t, fsm.Health{Interval: fsm.Duration(30 * time.Second)}, func(c *fakeCluster) {
+	withHealthCheck(t, appspec.Health{Interval: appspec.Duration(30 * time.Second)}, func(c *fakeCluster) {
 		time.Sleep(time.Minute)
 		before := c.net.probeCount("b:8001")
 		time.Sleep(5 * time.Minute)
@@ -159,7 +160,7 @@ func TestHealthIntervalAppliesOnlyToHealthyContainers(t *testing.T) {
 
 // The leader probes all other containers before it blames one for a timeout.
 func TestPartitionedLeaderProbesAllBeforeRestarting(t *testing.T) {
-	withHealthCheck(t, fsm.Health{Interval: fsm.Duration(30 * time.Second), Silence: fsm.Duration(time.Second)}, func(c *fakeCluster) {
+	withHealthCheck(t, appspec.Health{Interval: appspec.Duration(30 * time.Second), Silence: appspec.Duration(time.Second)}, func(c *fakeCluster) {
 		time.Sleep(time.Minute)
 		gens := c.generations()
 		for _, r := range c.View().Rows("acts") {
@@ -180,7 +181,7 @@ func TestRolloutWithDefaultHealthPath(t *testing.T) {
 		_, stop := c.startLeader("a")
 		defer stop()
 		deploy := func(image string) {
-			s := fsm.Spec{Name: "acts", Image: image, Scale: fsm.Scale{Min: 2}}.WithDefaults()
+			s := appspec.Spec{Name: "acts", Image: image, Scale: appspec.Scale{Min: 2}}.WithDefaults()
 			c.mustPropose(fsm.PutService{Spec: s})
 		}
 		deploy("site")
@@ -203,7 +204,7 @@ func TestStaleAddressTeachesNoDefaultPath(t *testing.T) {
 		c := newFakeCluster(t, "a")
 		defer c.startDefaultWorkers("a")()
 		_, stop := c.startLeader("a")
-		c.mustPropose(fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "site"}.WithDefaults()})
+		c.mustPropose(fsm.PutService{Spec: appspec.Spec{Name: "acts", Image: "site"}.WithDefaults()})
 		c.waitUntil(30*time.Second, "an application without the path", revisionIs(1, fsm.Good))
 		stop()
 
@@ -223,7 +224,7 @@ func TestStaleAddressTeachesNoDefaultPath(t *testing.T) {
 }
 
 func TestDefaultPath404IsHealthyUnlessOlderBuildHadIt(t *testing.T) {
-	unnamed := fsm.Spec{Name: "web", Image: "x"}.WithDefaults()
+	unnamed := appspec.Spec{Name: "web", Image: "x"}.WithDefaults()
 	missing := &probe.Unhealthy{Reason: "GET /api/v1/_health returned 404", Responded: true, DefaultPathMissing: true}
 	sv := fsm.Service{Name: "web", Spec: unnamed}
 	for _, tc := range []struct {
@@ -255,7 +256,7 @@ func TestDefaultPath404IsHealthyUnlessOlderBuildHadIt(t *testing.T) {
 		}
 	}
 	s := unnamed
-	s.Health.Type = fsm.HealthHTTP
+	s.Health.Type = appspec.HealthHTTP
 	if s.UsesDefaultHealthCheck() || !unnamed.UsesDefaultHealthCheck() {
 		t.Error("health.type: http must require a 2xx status")
 	}

@@ -8,6 +8,7 @@ import (
 
 	"orch/agent/control/health"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // withThreeNodes runs test on three nodes with n healthy containers. Node a is the leader.
@@ -16,7 +17,7 @@ func withThreeNodes(t *testing.T, n int, test func(c *fakeCluster, ctl *Control)
 	withSpecOnThreeNodes(t, testSpec(1), n, test)
 }
 
-func withSpecOnThreeNodes(t *testing.T, s fsm.Spec, n int, test func(c *fakeCluster, ctl *Control)) {
+func withSpecOnThreeNodes(t *testing.T, s appspec.Spec, n int, test func(c *fakeCluster, ctl *Control)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b", "c")
@@ -288,7 +289,7 @@ func TestStartTimeoutExcludesEngineDelay(t *testing.T) {
 			defer stop()
 			s := testSpec(1)
 			s.Health.Path = "/wrong"
-			s.Health.StartTimeout = fsm.Duration(5 * time.Second)
+			s.Health.StartTimeout = appspec.Duration(5 * time.Second)
 			c.mustPropose(fsm.PutService{Spec: s})
 			took := c.waitUntil(40*time.Second, "relaunched", func(v *fsm.State) bool { r, _ := v.Container("acts", 1); return r.Generation == 2 })
 			if took < engine+5*time.Second || took > engine+6100*time.Millisecond {

@@ -7,10 +7,12 @@ import (
 
 	"orch/agent/control/health"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestRejectedHostIsRecordedAtOnceAndOnlyOnce(t *testing.T) {
-	spec := fsm.Spec{Name: "web", Health: fsm.Health{StartTimeout: fsm.Duration(5 * time.Minute)}}.WithDefaults()
+	spec := appspec.Spec{Name: "web",
+		Health: appspec.Health{StartTimeout: appspec.Duration(5 * time.Minute)}}.WithDefaults()
 	sv := fsm.Service{Name: "web", Spec: spec}
 	o := health.History{Verdict: health.Failed, Code: fsm.CauseHostRejected, Reason: "GET / returned 400 for Host a"}
 	plan := func(level int, row fsm.Container, age time.Duration) []Action {
@@ -51,7 +53,7 @@ func TestUnhealthyReasonIsNotThatOfThePlacement(t *testing.T) {
 }
 
 func TestFixedCountDoesNotMentionRequests(t *testing.T) {
-	sv := fsm.Service{Spec: fsm.Spec{Scale: fsm.Scale{Min: 2, Max: 2}}.WithDefaults()}
+	sv := fsm.Service{Spec: appspec.Spec{Scale: appspec.Scale{Min: 2, Max: 2}}.WithDefaults()}
 	if d := decideReplicas(sv, 1e6); d.Desired != 2 || d.Reason != "fixed at 2 containers" {
 		t.Errorf("decision = %+v, want a fixed count of 2", d)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // prunableCluster is a cluster whose reports about images stay stale until the leader asks.
@@ -32,7 +33,7 @@ func (c *prunableCluster) hasImage(ctx context.Context, node, key string) (bool,
 
 func (c *prunableCluster) put(key string) {
 	spec := testSpec(1)
-	spec.Rollout.Order = fsm.StopFirst
+	spec.Rollout.Order = appspec.StopFirst
 	c.mustPropose(fsm.PutService{Spec: spec, Fingerprint: key})
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func putWithDigest(key string) fsm.PutService {
@@ -52,7 +53,7 @@ func TestRolloutWaitsForImagePull(t *testing.T) {
 func TestRolloutWaitsForImageOnNodeWithData(t *testing.T) {
 	withThreeNodes(t, 3, func(c *fakeCluster, _ *Control) {
 		first := putWithDigest("sha256:d1")
-		first.Spec.Volumes = []fsm.Volume{{Name: "data", Target: "/data"}}
+		first.Spec.Volumes = []appspec.Volume{{Name: "data", Target: "/data"}}
 		c.mustPropose(first)
 		for _, id := range []string{"a", "b", "c"} {
 			c.mustPropose(fsm.HaveImage{Node: id, Key: "sha256:d1", Has: true})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func (m *planModel) impair(node string) {
@@ -27,7 +28,7 @@ func (m *planModel) recoverNode(node string) {
 	m.tryApply(fsm.SetNodeImpaired{Node: node})
 }
 
-func (m *planModel) update(spec fsm.Spec) {
+func (m *planModel) update(spec appspec.Spec) {
 	spec.Image += ":new"
 	m.tryApply(fsm.PutService{Spec: spec})
 }
@@ -58,7 +59,7 @@ func TestImpairedNodeKeepsWhatWorksAndIsChosenLast(t *testing.T) {
 }
 
 func TestUpdateLeavesImpairedNodeUnlessItHasTheData(t *testing.T) {
-	db, web := dataSpec("db", fsm.ScopeCluster, 1, "data"), dataSpec("web", "", 3)
+	db, web := dataSpec("db", appspec.ScopeCluster, 1, "data"), dataSpec("web", "", 3)
 	m := newPlanModel(t, db, web)
 	m.wantNodes("db", "a")
 	m.impair("a")
@@ -114,11 +115,11 @@ func TestUpdateGoesOnWithoutSilentNodeAfterTwoMinutes(t *testing.T) {
 
 func TestUpdateWaitsForSilentNodeIfContainerMustNotRunTwice(t *testing.T) {
 	stopsFirst := dataSpec("web", "", 1)
-	stopsFirst.Rollout.Order = fsm.StopFirst
+	stopsFirst.Rollout.Order = appspec.StopFirst
 
-	for name, spec := range map[string]fsm.Spec{
+	for name, spec := range map[string]appspec.Spec{
 		"stop-first":        stopsFirst,
-		"a volume":          dataSpec("web", fsm.ScopeCluster, 1, "data"),
+		"a volume":          dataSpec("web", appspec.ScopeCluster, 1, "data"),
 		"no node with room": onePerNode(3),
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -137,8 +138,9 @@ func TestUpdateWaitsForSilentNodeIfContainerMustNotRunTwice(t *testing.T) {
 }
 
 func TestStopOfWorkerIsNeverSkipped(t *testing.T) {
-	cron := fsm.Spec{Name: "cron", Image: "x", Private: true, Health: fsm.Health{Type: fsm.HealthNone}}.WithDefaults()
-	marks := fsm.SpecMarks{Compose: true, AllowsWorker: true}
+	cron := appspec.Spec{Name: "cron", Image: "x", Private: true,
+		Health: appspec.Health{Type: appspec.HealthNone}}.WithDefaults()
+	marks := appspec.SpecMarks{Compose: true, AllowsWorker: true}
 
 	m := newPlanModel(t)
 	m.tryApply(fsm.PutService{Spec: cron, Marks: marks})
@@ -161,7 +163,7 @@ func TestStopOfWorkerIsNeverSkipped(t *testing.T) {
 }
 
 func TestContainerThatCannotBeKilledHoldsUpOnlyItself(t *testing.T) {
-	db, web := dataSpec("db", fsm.ScopeCluster, 1, "data"), dataSpec("web", "", 3)
+	db, web := dataSpec("db", appspec.ScopeCluster, 1, "data"), dataSpec("web", "", 3)
 	m := newPlanModel(t, db, web)
 	m.impair("a")
 
@@ -180,9 +182,9 @@ func TestContainerThatCannotBeKilledHoldsUpOnlyItself(t *testing.T) {
 
 func TestRebootRepairsSilentNode(t *testing.T) {
 	stopsFirst := dataSpec("cron", "", 3)
-	stopsFirst.Rollout.Order = fsm.StopFirst
+	stopsFirst.Rollout.Order = appspec.StopFirst
 
-	m := newPlanModel(t, dataSpec("db", fsm.ScopeCluster, 1, "data"), dataSpec("web", "", 3), stopsFirst)
+	m := newPlanModel(t, dataSpec("db", appspec.ScopeCluster, 1, "data"), dataSpec("web", "", 3), stopsFirst)
 	m.hangEngine("a")
 
 	reboot := withReboots(m.volumeModel, func() { m.run(time.Second) })
@@ -229,7 +231,9 @@ func isOn(node string) func(*fakeContainer) bool {
 func TestNewContainerLeavesNodeThatTurnsOutToBeImpaired(t *testing.T) {
 	withRolledOutService(t, testSpec(2), func(c *fakeCluster, _ func(string)) {
 		c.failChecks(frozen, isOn("c"))
-		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2", func(s *fsm.Spec) { s.Scale = testSpec(2).Scale })})
+		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2", func(s *appspec.Spec) {
+			s.Scale = testSpec(2).Scale
+		})})
 		c.waitUntil(5*time.Second, "the stand-in is on c", func(v *fsm.State) bool { return rowsPerNode(v)["c"] == 1 })
 
 		c.mustPropose(fsm.SetNodeImpaired{Node: "c", Impaired: true})
@@ -260,7 +264,7 @@ func TestContainerThatFailsAloneIsReplacedOnAnotherNode(t *testing.T) {
 					return avoidsB(v) && allRunning(3, "acts:1")(v)
 				})
 
-				newer := specWithImage("acts:2", func(s *fsm.Spec) { s.Scale = testSpec(3).Scale })
+				newer := specWithImage("acts:2", func(s *appspec.Spec) { s.Scale = testSpec(3).Scale })
 				c.mustPropose(fsm.PutService{Spec: newer})
 				c.holdsFor(2*time.Minute, "neither the update nor rebalancing uses b", avoidsB)
 				c.waitUntil(time.Second, "the version is good", revisionIs(2, fsm.Good))

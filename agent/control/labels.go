@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // labelMismatches returns the pairs of node and service for which the node lacks a required label.
@@ -34,7 +35,7 @@ func violatesLabels(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
 }
 
 // noNodeReason explains what a service is waiting for when no node can run it.
-func noNodeReason(v *fsm.State, s fsm.Spec) string {
+func noNodeReason(v *fsm.State, s appspec.Spec) string {
 	if labels := v.MissingLabels(s); labels != "" {
 		return fmt.Sprintf("no node has %s: change nodes in the spec, or run 'orchctl label NODE %[1]s'", labels)
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // stateWithLabels returns a state with the given nodes, each written as its name followed by its
@@ -22,16 +23,17 @@ func stateWithLabels(sv fsm.Service, nodes ...string) *fsm.State {
 // scale.per_node.
 func TestPlacementFollowsLabelsZonesAndLimits(t *testing.T) {
 	for name, c := range map[string]struct {
-		edit  func(*fsm.Spec)
+		edit  func(*appspec.Spec)
 		nodes []string
 		want  string
 	}{
-		"over zones":              {func(*fsm.Spec) {}, []string{"a zone=x", "b zone=x", "c zone=y"}, "a c b c a c"},
-		"one node without a zone": {func(*fsm.Spec) {}, []string{"a zone=x", "b zone=x", "c"}, "a c b c a c"},
-		"one required label":      {func(s *fsm.Spec) { s.Nodes = map[string]string{"disk": "ssd"} }, []string{"a disk=hdd", "b disk=ssd,zone=x", "c disk=ssd,zone=x", "d"}, "b c b c b c"},
-		"two required labels":     {func(s *fsm.Spec) { s.Nodes = map[string]string{"disk": "ssd", "gpu": ""} }, []string{"a disk=ssd", "b disk=ssd,gpu=", "c gpu="}, "b b b b b b"},
-		"no matching node":        {func(s *fsm.Spec) { s.Nodes = map[string]string{"disk": "ssd"} }, []string{"a", "b disk=sdd"}, ""},
-		"per-node limit":          {func(s *fsm.Spec) { s.Scale.PerNode = 2 }, []string{"a", "b"}, "a b a b"},
+		"over zones": {func(*appspec.Spec) {}, []string{"a zone=x", "b zone=x", "c zone=y"},
+			"a c b c a c"},
+		"one node without a zone": {func(*appspec.Spec) {}, []string{"a zone=x", "b zone=x", "c"}, "a c b c a c"},
+		"one required label":      {func(s *appspec.Spec) { s.Nodes = map[string]string{"disk": "ssd"} }, []string{"a disk=hdd", "b disk=ssd,zone=x", "c disk=ssd,zone=x", "d"}, "b c b c b c"},
+		"two required labels":     {func(s *appspec.Spec) { s.Nodes = map[string]string{"disk": "ssd", "gpu": ""} }, []string{"a disk=ssd", "b disk=ssd,gpu=", "c gpu="}, "b b b b b b"},
+		"no matching node":        {func(s *appspec.Spec) { s.Nodes = map[string]string{"disk": "ssd"} }, []string{"a", "b disk=sdd"}, ""},
+		"per-node limit":          {func(s *appspec.Spec) { s.Scale.PerNode = 2 }, []string{"a", "b"}, "a b a b"},
 	} {
 		s := testSpec(1)
 		c.edit(&s)
@@ -85,7 +87,7 @@ func TestLabelsMoveContainers(t *testing.T) {
 	if reason := noNodeReason(&fsm.State{}, s); !strings.Contains(reason, "disk=ssd") || !strings.Contains(reason, "orchctl label") {
 		t.Errorf("reason = %q, want it to name the label and the command", reason)
 	}
-	sv.Spec.Volumes = []fsm.Volume{{Name: "db", Target: "/data"}}
+	sv.Spec.Volumes = []appspec.Volume{{Name: "db", Target: "/data"}}
 	if violatesLabels(stateWithLabels(sv, "a", "b disk=ssd"), sv, row) {
 		t.Error("a container with data would be moved")
 	}

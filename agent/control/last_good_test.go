@@ -6,15 +6,16 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
-func withSingleWriter(s *fsm.Spec) {
-	s.Volumes, s.Scale.Max = []fsm.Volume{{Name: "data", Target: "/data", Scope: fsm.ScopeCluster}}, 1
+func withSingleWriter(s *appspec.Spec) {
+	s.Volumes, s.Scale.Max = []appspec.Volume{{Name: "data", Target: "/data", Scope: appspec.ScopeCluster}}, 1
 }
 
 // newMigratingCluster serves app:1, while app:2 waits for a migration that is running.
-func newMigratingCluster(t *testing.T, level int, edit func(*fsm.Spec)) *lifecycleCluster {
-	app := dependent("app:1", "migrate", fsm.ConditionCompleted)
+func newMigratingCluster(t *testing.T, level int, edit func(*appspec.Spec)) *lifecycleCluster {
+	app := dependent("app:1", "migrate", appspec.ConditionCompleted)
 	edit(&app)
 	c := newLifecycleCluster(t, migration("migrate:1"), app)
 	c.apply(fsm.SetLevel{Level: level, Seen: c.s.Applied})
@@ -43,7 +44,7 @@ func (c *lifecycleCluster) wantServing(service string, want ...string) {
 }
 
 func TestLastGoodVersionReturnsAfterFailedMigration(t *testing.T) {
-	for name, edit := range map[string]func(*fsm.Spec){"stateless": noEdit, "single writer": withSingleWriter} {
+	for name, edit := range map[string]func(*appspec.Spec){"stateless": noEdit, "single writer": withSingleWriter} {
 		t.Run(name, func(t *testing.T) {
 			c := newMigratingCluster(t, fsm.ProjectLevel, edit)
 			c.exit("migrate", false)

@@ -6,10 +6,11 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestNodeLeavesOnlyAfterItsOldCopyIsSetAside(t *testing.T) {
-	w := newVolumeModel(t, false, dataSpec("db", fsm.ScopeCluster, 1, "db"))
+	w := newVolumeModel(t, false, dataSpec("db", appspec.ScopeCluster, 1, "db"))
 	w.runUntil("it runs", w.settled)
 	source := w.s.Volumes[0].Node
 	report := func(node string, found ...fsm.FoundDirectory) {

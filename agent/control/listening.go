@@ -6,6 +6,7 @@ import (
 
 	"orch/agent/control/probe"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Many servers log a connection that closes before its handshake, and MariaDB blocks the address after a
@@ -17,8 +18,8 @@ const listeningCheck Check = "listening"
 // probeHealthPort runs the network health check s of a row. If a guessed check finds no socket, for whatever
 // reason, a connection decides.
 func (c *Control) probeHealthPort(ctx context.Context, v *fsm.State, row fsm.Container, sv fsm.Service,
-	s fsm.Spec) error {
-	isGuess := s.HealthType() == fsm.HealthTCP && marksOf(sv.RevisionOf(row)).GuessedCheck
+	s appspec.Spec) error {
+	isGuess := s.HealthType() == appspec.HealthTCP && marksOf(sv.RevisionOf(row)).GuessedCheck
 	hasPassed := row.Status || row.WasHealthy
 	if isGuess && hasPassed && c.isSeenListening(ctx, v, row, s) {
 		return nil
@@ -27,7 +28,7 @@ func (c *Control) probeHealthPort(ctx context.Context, v *fsm.State, row fsm.Con
 }
 
 // isSeenListening is false for a row whose node is down, does not respond, or does not know listeningCheck.
-func (c *Control) isSeenListening(ctx context.Context, v *fsm.State, row fsm.Container, s fsm.Spec) bool {
+func (c *Control) isSeenListening(ctx context.Context, v *fsm.State, row fsm.Container, s appspec.Spec) bool {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout+c.cfg.PeerDelay)
 	defer cancel()
 
@@ -43,7 +44,7 @@ func (c *Control) isSeenListening(ctx context.Context, v *fsm.State, row fsm.Con
 }
 
 // checkListening runs listeningCheck for a row on this node.
-func (c *Control) checkListening(ctx context.Context, row fsm.Container, s fsm.Spec) error {
+func (c *Control) checkListening(ctx context.Context, row fsm.Container, s appspec.Spec) error {
 	if c.cfg.ListensOnNetwork != nil && c.cfg.ListensOnNetwork(ctx, row, s.ContainerPort) {
 		return nil
 	}

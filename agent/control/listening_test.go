@@ -10,6 +10,7 @@ import (
 
 	"orch/agent/control/probe"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // socketCluster has one container on node a, and counts the connections of all nodes to it.
@@ -53,7 +54,7 @@ func (c *socketCluster) connectionsInMinute() int64 {
 	return c.connections.Load() - before
 }
 
-func withDatabase(t *testing.T, leader string, spec fsm.Spec, test func(c *socketCluster)) {
+func withDatabase(t *testing.T, leader string, spec appspec.Spec, test func(c *socketCluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &socketCluster{fakeCluster: newFakeCluster(t, "a", "b"), stopLeader: func() {}}
 		defer c.startDefaultWorkers("a", "b")()
@@ -71,18 +72,18 @@ func withDatabase(t *testing.T, leader string, spec fsm.Spec, test func(c *socke
 	})
 }
 
-func databaseSpec() fsm.Spec {
+func databaseSpec() appspec.Spec {
 	s := composeSpec("acts")
-	s.Protocol = fsm.TCP
+	s.Protocol = appspec.TCP
 	return s
 }
 
 func TestGuessedCheckConnectsOnlyUntilItHasPassed(t *testing.T) {
 	fallback := databaseSpec()
-	fallback.Health.Type, fallback.Health.Fallback = fsm.HealthImage, fsm.HealthTCP
+	fallback.Health.Type, fallback.Health.Fallback = appspec.HealthImage, appspec.HealthTCP
 
 	for name, tt := range map[string]struct {
-		spec            fsm.Spec
+		spec            appspec.Spec
 		leader, another string
 	}{
 		"on the leader":      {databaseSpec(), "a", "b"},

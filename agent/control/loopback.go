@@ -7,6 +7,7 @@ import (
 
 	"orch/agent/control/probe"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Many servers listen on 127.0.0.1 by default, where nothing outside their container can reach them.
@@ -22,12 +23,12 @@ const (
 	loopbackLimit = time.Minute
 )
 
-func loopbackReason(s fsm.Spec) string {
+func loopbackReason(s appspec.Spec) string {
 	return fmt.Sprintf("it listens on port %d only at localhost (127.0.0.1), where no request arrives; "+
 		"make it listen on 0.0.0.0", s.ContainerPort)
 }
 
-func (c *Control) checkLoopback(ctx context.Context, row fsm.Container, s fsm.Spec) error {
+func (c *Control) checkLoopback(ctx context.Context, row fsm.Container, s appspec.Spec) error {
 	if row.Node != c.cfg.Node {
 		return c.cfg.CheckFrom(ctx, row, loopbackCheck)
 	}
@@ -60,5 +61,5 @@ func (h *healthChecker) startLoopbackProbe(ctx context.Context, v *fsm.State, w 
 // staysOnLoopback reports whether waiting for a new web container to become reachable is in vain.
 func staysOnLoopback(sv fsm.Service, row fsm.Container, now int64) bool {
 	isOld := now-row.Since >= loopbackLimit.Milliseconds()
-	return row.Code == fsm.CauseLoopback && isOld && sv.SpecOf(row).Protocol != fsm.TCP
+	return row.Code == fsm.CauseLoopback && isOld && sv.SpecOf(row).Protocol != appspec.TCP
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // memoryFit says how well a container's memory limit fits on a node. Lower is better.
@@ -136,7 +137,7 @@ func (sr *scheduler) nodeWithMoreMemory(sv fsm.Service, row fsm.Container) (stri
 // memoryNotes reports nodes that are overcommitted, and nodes whose containers would not fit on the
 // others if they failed. Only explicit limits count.
 func memoryNotes(v *fsm.State) (notes []fsm.CodedNote) {
-	m, movable := newMemoryUse(v), map[string][]fsm.Spec{}
+	m, movable := newMemoryUse(v), map[string][]appspec.Spec{}
 	for _, sv := range v.Services {
 		s, limit := splitRows(v, sv), sv.Spec.Resources.ExplicitMemoryMiB()
 		m.addService(s, limit)
@@ -181,9 +182,9 @@ func memoryNotes(v *fsm.State) (notes []fsm.CodedNote) {
 // servicesWithoutCapacity packs the containers of a lost node onto the other nodes, largest first,
 // and returns the services of those that do not fit. Containers that no other node may run are
 // ignored, because memory is not their problem.
-func (m memoryUse) servicesWithoutCapacity(v *fsm.State, lost string, containers []fsm.Spec) (services []string) {
+func (m memoryUse) servicesWithoutCapacity(v *fsm.State, lost string, containers []appspec.Spec) (services []string) {
 	m.kept = maps.Clone(m.kept)
-	slices.SortStableFunc(containers, func(a, b fsm.Spec) int { return cmp.Compare(b.Resources.MemoryMiB, a.Resources.MemoryMiB) })
+	slices.SortStableFunc(containers, func(a, b appspec.Spec) int { return cmp.Compare(b.Resources.MemoryMiB, a.Resources.MemoryMiB) })
 
 	for _, spec := range containers {
 		limit := spec.Resources.MemoryMiB

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // sizedModel returns a model in which nodes a, b and c have the given memory in MiB.
@@ -20,7 +21,7 @@ func sizedModel(t rapid.TB, memory ...int64) *planModel {
 	return m
 }
 
-func specWithMemory(name string, containers int, mib int64) fsm.Spec {
+func specWithMemory(name string, containers int, mib int64) appspec.Spec {
 	s := dataSpec(name, "", containers)
 	s.Resources.MemoryMiB = mib
 	return s
@@ -29,7 +30,7 @@ func specWithMemory(name string, containers int, mib int64) fsm.Spec {
 func TestPlacementPrefersNodesWithFreeMemory(t *testing.T) {
 	for name, c := range map[string]struct {
 		nodes []int64
-		spec  fsm.Spec
+		spec  appspec.Spec
 		want  string
 	}{
 		"only one node is large enough": {[]int64{1000, 1000, 8000}, specWithMemory("web", 3, 2000), "c c c"},
@@ -108,11 +109,11 @@ func TestRebalancingWithMemorySettles(t *testing.T) {
 }
 
 func TestMemoryNotes(t *testing.T) {
-	withData := dataSpec("db", fsm.ScopeCluster, 1, "data")
+	withData := dataSpec("db", appspec.ScopeCluster, 1, "data")
 	withData.Resources.MemoryMiB = 3000
 	for name, c := range map[string]struct {
 		nodes []int64
-		spec  fsm.Spec
+		spec  appspec.Spec
 		want  []string
 	}{
 		"enough memory":            {[]int64{4000, 4000, 4000}, specWithMemory("web", 3, 2000), nil},
@@ -142,10 +143,11 @@ func TestMemoryNotes(t *testing.T) {
 func TestContainersWithoutLimitsArePlacedAndScaled(t *testing.T) {
 	m := sizedModel(t, 1000, 1000, 1000)
 	m.putServices(specWithMemory("db", 1, 900))
-	m.putServices(specWithMemory("web", 6, fsm.Unlimited))
+	m.putServices(specWithMemory("web", 6, appspec.Unlimited))
 	m.wantNodes("web", "b b b c c c")
 	m.run(time.Minute, m.checkUnchanged())
-	spec := fsm.Spec{Scale: fsm.Scale{CPU: 50}, Resources: fsm.Resources{CPUs: fsm.Unlimited}}.WithDefaults()
+	spec := appspec.Spec{Scale: appspec.Scale{CPU: 50},
+		Resources: appspec.Resources{CPUs: appspec.Unlimited}}.WithDefaults()
 	if got := scaleMetrics(spec)[0].target; got != "0.5" {
 		t.Errorf("target = %s CPUs, want half of one", got)
 	}

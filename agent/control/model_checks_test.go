@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The other promises. Numbers refer to the guarantees in docs/architecture.md.
@@ -230,7 +231,7 @@ func (m *clusterModel) checkReplicas(sv fsm.Service, c fsm.Command, before *fsm.
 	default:
 		return
 	}
-	if !sv.Spec.HasScope(fsm.ScopeReplica) {
+	if !sv.Spec.HasScope(appspec.ScopeReplica) {
 		return
 	}
 	var stopped, out []int

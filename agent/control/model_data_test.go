@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The promises about data. Numbers refer to the guarantees in docs/architecture.md.
@@ -75,7 +76,7 @@ func (m *clusterModel) write(n *modelNode, c *modelContainer) {
 // checkOneWriter is called when the container of a row starts.
 func (m *clusterModel) checkOneWriter(n *modelNode, c *modelContainer) {
 	for _, mount := range c.mounts {
-		if c.spec.Scale.Max > 1 && !c.spec.HasScope(fsm.ScopeReplica) {
+		if c.spec.Scale.Max > 1 && !c.spec.HasScope(appspec.ScopeReplica) {
 			return
 		}
 		m.stats.checks[promiseOneWriter]++
@@ -149,7 +150,7 @@ func (m *clusterModel) checkDataGivenUp(source string, c fsm.Command, old fsm.Vo
 	case m.data.expected[old.Key] == 0 && old.State == fsm.VolumeNew:
 	case source == userSource && (removes || move.Abandon || c.Kind() == fsm.KindAcceptVolume):
 	case purges && before.IsPreview(old.Project):
-	case move.Abandon && old.Scope() == fsm.ScopeReplica && gone: // if_lost: begin
+	case move.Abandon && old.Scope() == appspec.ScopeReplica && gone: // if_lost: begin
 	default:
 		m.fail(promiseData, "%s from %s gives up the data of %s on %s", commandName(c), source, old.Key, old.Node)
 	}
@@ -194,7 +195,7 @@ func (m *clusterModel) followRestore(r fsm.VolumeRestore, before *fsm.State) {
 }
 
 // followKeep records what a user has applied. Only that may change which backups stay.
-func (m *clusterModel) followKeep(spec fsm.Spec) {
+func (m *clusterModel) followKeep(spec appspec.Spec) {
 	for _, volume := range spec.Volumes {
 		if volume.Backup != nil {
 			m.data.keep[volume.Name], _ = strconv.Atoi(string(volume.Backup.Keep)) // the model's specs have a number
@@ -204,7 +205,7 @@ func (m *clusterModel) followKeep(spec fsm.Spec) {
 
 func (m *clusterModel) checkBackupDeletion(n *modelNode, backup modelBackup) {
 	m.stats.checks[promiseKeep]++
-	name, _, _ := fsm.ParseVolumeKey(backup.key)
+	name, _, _ := appspec.ParseVolumeKey(backup.key)
 	keep := cmp.Or(m.data.keep[name], math.MaxInt)
 	newer := slices.DeleteFunc(m.repository.seriesOf(backup), func(b modelBackup) bool { return b.copy <= backup.copy })
 	if len(newer) < keep {

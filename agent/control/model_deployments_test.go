@@ -6,6 +6,7 @@ import (
 
 	"orch/agent/api/plan"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const (
@@ -19,7 +20,7 @@ var deployOptions = append([]string{"with-web", "with-setup", "interrupted", "at
 // modelDeployment is an 'orchctl apply' of several services.
 type modelDeployment struct {
 	request fsm.DeploymentRequest
-	specs   []fsm.Spec // those that it has yet to change
+	specs   []appspec.Spec // those that it has yet to change
 	// waitsUntil is when it goes on without its checkpoint. It is 0 once the changes have been sent.
 	waitsUntil  int64
 	interrupted bool // it is killed before its last change
@@ -31,7 +32,7 @@ func (m *clusterModel) deploy(args []string) {
 	d := &modelDeployment{waitsUntil: m.now, interrupted: has("interrupted"),
 		request: fsm.DeploymentRequest{ID: m.unique("apply"), Command: fsm.CommandApply, Atomic: has("atomic")}}
 	if d.request.Atomic {
-		d.request.Wait = fsm.Duration(modelAtomicWait)
+		d.request.Wait = appspec.Duration(modelAtomicWait)
 		m.request(fsm.LockProject{Project: modelProject, ID: d.request.ID}) // the leader waits until it expires
 	}
 	d.specs = append(d.specs, m.newSpec(modelProject, args[0], args[1:]))
@@ -43,13 +44,13 @@ func (m *clusterModel) deploy(args []string) {
 	modes := map[string]string{}
 	for _, r := range m.s.Volumes {
 		if has("required") {
-			modes[r.Name()] = fsm.CheckpointRequired
+			modes[r.Name()] = appspec.CheckpointRequired
 		}
 	}
 	volumes := plan.Checkpoint(m.s, modelProject, modes).Volumes
 	if len(volumes) > 0 && !has("no-checkpoint") {
 		m.request(fsm.BeginCheckpoint{Project: modelProject, Request: d.request.ID, Volumes: volumes,
-			Timeout: fsm.Duration(modelCheckpointTimeout)})
+			Timeout: appspec.Duration(modelCheckpointTimeout)})
 		d.waitsUntil += modelCheckpointTimeout.Milliseconds() + maxProposalDelay
 		if has("impatient") { // its changes meet the copy
 			d.waitsUntil = m.now + 200

@@ -7,6 +7,7 @@ import (
 
 	"orch/agent/control/health"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The promises about containers that run, but fail their health check.
@@ -168,7 +169,7 @@ func (m *clusterModel) checkSharedFailure(plan []Action) {
 // lacksOnlyDependency reports whether promiseSharedFailure covers a row.
 func (m *clusterModel) lacksOnlyDependency(row fsm.Container) bool {
 	sv, _ := m.s.Service(row.Service)
-	if !sv.BuildWasGood(row.Build) || sv.SpecOf(row).HasScope(fsm.ScopeReplica) {
+	if !sv.BuildWasGood(row.Build) || sv.SpecOf(row).HasScope(appspec.ScopeReplica) {
 		return false
 	}
 

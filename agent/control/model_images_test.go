@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The promises about images.
@@ -198,7 +199,7 @@ func (m *clusterModel) checkSuccessors(command fsm.Command) {
 
 // nodeAfterRollback returns the node on which a row's successor can start. A rollback does not wait for the image
 // on a node that is recorded as dead, even if that has just returned. For a service without data, another node will do.
-func (m *clusterModel) nodeAfterRollback(row fsm.Container, next fsm.Spec) string {
+func (m *clusterModel) nodeAfterRollback(row fsm.Container, next appspec.Spec) string {
 	owner, _ := m.s.Node(row.Node)
 	if owner.Status != fsm.NodeDead || hasData(m.s, next) {
 		return row.Node

@@ -9,6 +9,7 @@ import (
 	"orch/agent/control/health"
 	"orch/agent/control/probe"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // condition is the truth about a container, which the leader has to infer from the results of its checks.
@@ -66,7 +67,7 @@ func (m *clusterModel) conditionOfDependency(c *modelContainer) condition {
 		return working
 	case o.blocksStart && c.startedAt > o.began:
 		return notListening
-	case o.frozen && c.spec.Protocol != fsm.TCP:
+	case o.frozen && c.spec.Protocol != appspec.TCP:
 		return dependencyFrozen
 	}
 	return dependencyDown
@@ -74,7 +75,7 @@ func (m *clusterModel) conditionOfDependency(c *modelContainer) condition {
 
 // rawResult returns what the prober makes of a container in a condition. A web server does not have the default
 // health path, and the other services are checked as by a command.
-func rawResult(c condition, s fsm.Spec) error {
+func rawResult(c condition, s appspec.Spec) error {
 	timeout := time.Duration(s.Health.Timeout)
 	switch c {
 	case noRoute:
@@ -85,7 +86,7 @@ func rawResult(c condition, s fsm.Spec) error {
 		return probe.AsUnhealthy(context.DeadlineExceeded, timeout)
 	}
 
-	if s.Protocol == fsm.TCP {
+	if s.Protocol == appspec.TCP {
 		exitCodes := map[condition]int{badImage: 2, brokenInside: 1, dependencyDown: 1}
 		return ExecResult{Code: exitCodes[c]}.failure("health.command", timeout)
 	}

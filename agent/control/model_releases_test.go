@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const promiseAtomic = "a failed 'apply --atomic' is rolled back, also without its client"
@@ -20,7 +21,7 @@ type modelRelease struct {
 }
 
 type releasedService struct {
-	spec     fsm.Spec
+	spec     appspec.Spec
 	revision uint64
 	removed  bool // a service of that name is another one
 }
@@ -153,7 +154,8 @@ func (r *modelRelease) difference(sv fsm.Service) string {
 		}
 	case sv.Spec.Image != want.spec.Image:
 		return sv.Name + " has image " + sv.Spec.Image + ", want " + want.spec.Image
-	case !slices.EqualFunc(sv.Spec.Volumes, want.spec.Volumes, func(a, b fsm.Volume) bool { return a.Name == b.Name }):
+	case !slices.EqualFunc(sv.Spec.Volumes, want.spec.Volumes,
+		func(a, b appspec.Volume) bool { return a.Name == b.Name }):
 		return sv.Name + " mounts other volumes"
 	case sv.StartPending:
 		return sv.Name + " stays stopped"

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The promises about checkpoints and rollbacks with data.
@@ -320,7 +321,7 @@ func (m *clusterModel) checkCopyIsDue(c fsm.BeginStandby) {
 		r, _ := m.s.Volume(key)
 		_, volume, declared := m.s.BackupOwner(key)
 		if !declared {
-			volume.Backup = &fsm.Backup{}
+			volume.Backup = &appspec.Backup{}
 		}
 		outdated := b.Standby.Node != c.To || b.Standby.Missing || b.Standby.Epoch != r.Epoch
 		due := m.now >= m.rollbacks.ordinary[key].At+volume.Backup.Interval().Milliseconds()

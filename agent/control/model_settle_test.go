@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The promises about a cluster whose faults have ended.
@@ -158,7 +159,7 @@ func (m *clusterModel) isRoutine(e, previous logEntry) bool {
 	cannotRun := isBadImage(container.Image) || !m.isObtainable(container.Image)
 	return found && (cannotRun || slices.ContainsFunc(before.RowVolumes(container), func(r fsm.VolumeRecord) bool {
 		_, method := before.StandbyGroup(r.Key)
-		return r.Missing || method == fsm.QuiesceStop && !restarts
+		return r.Missing || method == appspec.QuiesceStop && !restarts
 	}))
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 var (
@@ -112,7 +113,7 @@ func (n *modelNode) open(r fsm.VolumeRecord) error {
 	return nil
 }
 
-func (n *modelNode) mount(spec fsm.Spec, number int) (mounts []modelMount, err error) {
+func (n *modelNode) mount(spec appspec.Spec, number int) (mounts []modelMount, err error) {
 	for _, r := range n.view.VolumesOf(spec, number) {
 		if r.Frozen() || n.isFrozen([]string{r.Key}) || n.enforcedDelay(n.view, r.Key) > 0 && n.m.now >= n.storage.leases[r.Key].expires {
 			return nil, errNotYet
@@ -196,7 +197,7 @@ func (n *modelNode) reconcileDirectories() {
 		empty := s.directories[key].version == 0
 		report.Directories = append(report.Directories, fsm.FoundDirectory{Key: key, Empty: empty, Epoch: s.markers[key],
 			Outdated: n.outdatedCount(r),
-			Written:  !empty && r.Node == n.id && r.Scope() == fsm.ScopeReplica && !v.ReplicaHadData(key)})
+			Written:  !empty && r.Node == n.id && r.Scope() == appspec.ScopeReplica && !v.ReplicaHadData(key)})
 	}
 	if next, _, err := fsm.Apply(v, v.Applied+1, v.Term, v.Stamp, report); err == nil && next.Changed != v.Changed {
 		n.report(report)
@@ -227,7 +228,7 @@ func (n *modelNode) renewLeases() {
 		if delay := n.enforcedDelay(v, r.Key); delay > 0 {
 			leases[r.Key] = modelLease{expires: n.m.now + delay/2, grace: delay / 8}
 			if wanted := v.WantedLease(r.Key); wanted != v.ConfirmedLease(r.Key) {
-				n.report(fsm.ConfirmLease{Key: r.Key, Node: n.id, Epoch: r.Epoch, Delay: fsm.Duration(wanted)})
+				n.report(fsm.ConfirmLease{Key: r.Key, Node: n.id, Epoch: r.Epoch, Delay: appspec.Duration(wanted)})
 			}
 		}
 	}
@@ -283,7 +284,7 @@ func (n *modelNode) receiveMove(move fsm.VolumeMove, t *modelTransfer) fsm.Comma
 func isLastRound(v *fsm.State, id uint64) bool {
 	records := v.StandbyRunOf(id)
 	return len(records) > 0 && !slices.ContainsFunc(records, func(b fsm.BackupRecord) bool {
-		return b.Run.Phase != fsm.StandbyFrozen || b.Run.Method == fsm.QuiesceStop && !v.VolumeIdle(b.SourceKey())
+		return b.Run.Phase != fsm.StandbyFrozen || b.Run.Method == appspec.QuiesceStop && !v.VolumeIdle(b.SourceKey())
 	})
 }
 
@@ -332,7 +333,7 @@ func (n *modelNode) sendLastRound(target *modelNode, records []fsm.BackupRecord,
 	began := len(t.read) > 0
 	n.m.busy = true
 	for _, b := range records {
-		key, pauses := b.SourceKey(), b.Run.Method == fsm.QuiescePause
+		key, pauses := b.SourceKey(), b.Run.Method == appspec.QuiescePause
 		directory, err := n.readVolume(target, key, !pauses && !began)
 		switch {
 		case err != nil || directory == nil:

@@ -1,19 +1,5 @@
 package control
 
-// The model runs the real state machine and every plan of the leader against modelled nodes, in one
-// goroutine and in virtual time. docs/chaos.md says what it covers. Its parts are in model_*_test.go:
-//
-//	steps, users, deployments        the steps of a history
-//	leader                           the control loops
-//	worker, storage, backups         what a node does
-//	checks, updates, data            the promises
-//	rollbacks, settle                more promises
-//	recovery                         for how long a fault excuses an outage
-//	images, variables, health        their steps and promises
-//	workers                          the same for services that never listen
-//	releases, way_back, fork         what each deployment ran, and whether a rollback returns to that
-//	generator, search                making, running and shrinking histories
-
 import (
 	"fmt"
 	"hash/fnv"
@@ -22,6 +8,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Times in the model, in ms.
@@ -118,7 +105,7 @@ func newClusterModel(stats *modelStats) *clusterModel {
 		m.nodes, m.voters = append(m.nodes, n), append(m.voters, Voter{ID: id, Addr: n.record().RaftAddr, Voter: true})
 		setup = append(setup, fsm.PutNode{Node: n.record()})
 	}
-	previews := fsm.PreviewSettings{Domain: "preview.example", Data: true, Allow: []string{"192.0.2.0/24"}, SleepAfter: fsm.Duration(time.Minute)}
+	previews := fsm.PreviewSettings{Domain: "preview.example", Data: true, Allow: []string{"192.0.2.0/24"}, SleepAfter: appspec.Duration(time.Minute)}
 	for _, c := range append(setup,
 		fsm.SetBackupRepository{Repository: fsm.BackupRepository{ID: "r1", Location: "/backups", Password: "sealed"}},
 		fsm.SetACME{ACME: fsm.ACME{Directory: "https://acme.example", Key: "sealed"}, By: userSource},

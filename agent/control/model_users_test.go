@@ -9,6 +9,7 @@ import (
 
 	"orch/agent/api/plan"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const (
@@ -28,43 +29,43 @@ func (m *clusterModel) request(commands ...fsm.Command) {
 func clusterName(project, nameInFile string) string { return fsm.SeparatedName(project, nameInFile, 0) }
 
 // newSpec returns a new version of one of the project's services.
-func (m *clusterModel) newSpec(project, service string, options []string) fsm.Spec {
+func (m *clusterModel) newSpec(project, service string, options []string) appspec.Spec {
 	has := func(option string) bool { return slices.Contains(options, option) }
-	s := fsm.Spec{Name: clusterName(project, service), Project: project, Image: "good", Protocol: fsm.TCP, Scale: fsm.Scale{Min: 1, Max: 1},
-		Separated: fsm.Separated{Services: map[string]string{service: clusterName(project, service)}}}
+	s := appspec.Spec{Name: clusterName(project, service), Project: project, Image: "good", Protocol: appspec.TCP, Scale: appspec.Scale{Min: 1, Max: 1},
+		Separated: appspec.Separated{Services: map[string]string{service: clusterName(project, service)}}}
 	mount := func(name, scope string, backup bool) {
 		if has("renamed") {
 			name += "-new"
 		}
-		v := fsm.Volume{Name: clusterName(project, name), Target: "/" + name, Scope: scope}
+		v := appspec.Volume{Name: clusterName(project, name), Target: "/" + name, Scope: scope}
 		if backup && !has("no-backup") {
 			v = withBackup(v, has)
 		}
-		s.Volumes, s.Separated = append(s.Volumes, v), s.Separated.With(fsm.Separated{Volumes: map[string]string{name: v.Name}})
+		s.Volumes, s.Separated = append(s.Volumes, v), s.Separated.With(appspec.Separated{Volumes: map[string]string{name: v.Name}})
 	}
 	switch service {
 	case "web":
 		s.Protocol, s.Hosts = "", []string{"shop.example"}
 		if !has("single") {
-			s.Scale = fsm.Scale{Min: 2, Max: 4, Window: fsm.Duration(20 * time.Second), Cooldown: fsm.Duration(20 * time.Second)}
+			s.Scale = appspec.Scale{Min: 2, Max: 4, Window: appspec.Duration(20 * time.Second), Cooldown: appspec.Duration(20 * time.Second)}
 		}
 	case "db":
-		mount("db", fsm.ScopeCluster, true)
+		mount("db", appspec.ScopeCluster, true)
 		if has("two-volumes") {
-			mount("wal", fsm.ScopeCluster, true)
+			mount("wal", appspec.ScopeCluster, true)
 		}
 	case "worker": // ties two volumes together
-		mount("db", fsm.ScopeCluster, false)
-		mount("files", fsm.ScopeCluster, false)
+		mount("db", appspec.ScopeCluster, false)
+		mount("files", appspec.ScopeCluster, false)
 	case "files":
-		s.Scale = fsm.Scale{Min: 2, Max: 3}
-		mount("files", fsm.ScopeCluster, true)
+		s.Scale = appspec.Scale{Min: 2, Max: 3}
+		mount("files", appspec.ScopeCluster, true)
 	case "etcd":
-		s.Scale, s.Rollout.Check = fsm.Scale{Min: 2, Max: 3}, &fsm.Probe{Command: []string{"true"}}
+		s.Scale, s.Rollout.Check = appspec.Scale{Min: 2, Max: 3}, &appspec.Probe{Command: []string{"true"}}
 		if !has("single") {
 			s.Scale.Min = 3
 		}
-		mount("etcd", fsm.ScopeReplica, true)
+		mount("etcd", appspec.ScopeReplica, true)
 	case "cron":
 		makeWorker(&s, 3)
 		if has("single") {
@@ -72,7 +73,7 @@ func (m *clusterModel) newSpec(project, service string, options []string) fsm.Sp
 		}
 	case "consumer":
 		makeWorker(&s, 1)
-		mount("files", fsm.ScopeCluster, false)
+		mount("files", appspec.ScopeCluster, false)
 	case "setup":
 		s.Protocol, s.RunOnce = "", true
 	}
@@ -87,33 +88,33 @@ func (m *clusterModel) newSpec(project, service string, options []string) fsm.Sp
 	return s
 }
 
-func withBackup(v fsm.Volume, has func(string) bool) fsm.Volume {
-	v.Backup = &fsm.Backup{Every: fsm.Duration(backupInterval), Keep: "3"}
+func withBackup(v appspec.Volume, has func(string) bool) appspec.Volume {
+	v.Backup = &appspec.Backup{Every: appspec.Duration(backupInterval), Keep: "3"}
 	if has("frequent") {
-		v.Backup.Every = fsm.Duration(10 * time.Second)
+		v.Backup.Every = appspec.Duration(10 * time.Second)
 	}
 	if has("hourly") {
-		v.Backup.Every = fsm.Duration(time.Hour)
+		v.Backup.Every = appspec.Duration(time.Hour)
 	}
 	if has("keep-one") {
 		v.Backup.Keep = "1"
 	}
 	if has("quiesce-stop") {
-		v.Backup.Quiesce = fsm.QuiesceStop
+		v.Backup.Quiesce = appspec.QuiesceStop
 	}
 	if has("verify") {
 		v.Backup.Verify = []string{"true"}
 	}
 	switch {
-	case has("if-lost") && v.Scope == fsm.ScopeReplica:
-		v.IfLost = fsm.IfLostBegin
+	case has("if-lost") && v.Scope == appspec.ScopeReplica:
+		v.IfLost = appspec.IfLostBegin
 	case has("if-lost"):
-		v.IfLost, v.RestoreAfter = fsm.IfLostRestore, fsm.Duration(time.Minute)
+		v.IfLost, v.RestoreAfter = appspec.IfLostRestore, appspec.Duration(time.Minute)
 	}
 	return v
 }
 
-func setOption(s *fsm.Spec, option string) {
+func setOption(s *appspec.Spec, option string) {
 	switch option {
 	case "crash", "unhealthy":
 		s.Image = option
@@ -122,30 +123,30 @@ func setOption(s *fsm.Spec, option string) {
 	case "bad-migration":
 		s.Before = []string{"false"}
 	case "job":
-		s.Jobs = map[string]fsm.Job{"report": {Schedule: "*/2 * * * *", Command: []string{"true"}, Timeout: fsm.Duration(10 * time.Second)}}
+		s.Jobs = map[string]appspec.Job{"report": {Schedule: "*/2 * * * *", Command: []string{"true"}, Timeout: appspec.Duration(10 * time.Second)}}
 	case "ready":
-		s.Ready = &fsm.Probe{Command: []string{"true"}}
+		s.Ready = &appspec.Probe{Command: []string{"true"}}
 	case "stop-first":
-		s.Rollout.Order = fsm.StopFirst
+		s.Rollout.Order = appspec.StopFirst
 	case "start-first":
-		s.Rollout.Order = fsm.StartFirst
+		s.Rollout.Order = appspec.StartFirst
 	case "after-consumer":
-		s.DependsOn = map[string]string{clusterName(s.Project, "consumer"): fsm.ConditionHealthy}
+		s.DependsOn = map[string]string{clusterName(s.Project, "consumer"): appspec.ConditionHealthy}
 	case "parallel":
 		s.Rollout.Parallel = 3
 	case "long-job": // see modelNode.stop
-		s.Grace = fsm.Duration(longJobTime)
+		s.Grace = appspec.Duration(longJobTime)
 	case "large":
 		s.Resources.MemoryMiB = 1000
 	case "after-db":
-		s.DependsOn = map[string]string{clusterName(s.Project, "db"): fsm.ConditionHealthy}
+		s.DependsOn = map[string]string{clusterName(s.Project, "db"): appspec.ConditionHealthy}
 	case "after-setup":
-		s.DependsOn = map[string]string{clusterName(s.Project, "setup"): fsm.ConditionCompleted}
+		s.DependsOn = map[string]string{clusterName(s.Project, "setup"): appspec.ConditionCompleted}
 	}
 }
 
 // putCommand makes the checks of the API.
-func putCommand(v *fsm.State, spec fsm.Spec) (fsm.PutService, bool) {
+func putCommand(v *fsm.State, spec appspec.Spec) (fsm.PutService, bool) {
 	if spec = spec.WithDefaults(); spec.Validate() != nil || v.CheckDependencies(spec) != nil {
 		return fsm.PutService{}, false
 	}
@@ -226,10 +227,10 @@ func (m *clusterModel) isolate([]string) {
 // intrude applies a service of another project that mounts the volume of an isolated one.
 func (m *clusterModel) intrude([]string) {
 	for _, r := range m.s.Volumes {
-		if m.s.IsIsolated(r.Project) && r.Scope() == fsm.ScopeCluster && r.Node != "" {
+		if m.s.IsIsolated(r.Project) && r.Scope() == appspec.ScopeCluster && r.Node != "" {
 			m.stats.checks[promiseIsolation]++
 			spec := m.newSpec("blog", "thief", nil)
-			spec.Volumes = []fsm.Volume{{Name: r.Key, Target: "/data", Scope: fsm.ScopeCluster}}
+			spec.Volumes = []appspec.Volume{{Name: r.Key, Target: "/data", Scope: appspec.ScopeCluster}}
 			m.request(fsm.PutService{Spec: spec.WithDefaults(), Fingerprint: spec.Image})
 			return
 		}
@@ -272,13 +273,13 @@ func (m *clusterModel) previewUp(args []string) {
 	p, _ := v.Project(project)
 	web.Hosts = []string{p.Preview.Host("", v.PreviewSettingsOf(p).Domain)}
 	if slices.Contains(options, "with-data") {
-		data, err := plan.NewPreviewData(v, project, []fsm.Spec{db.WithDefaults()})
+		data, err := plan.NewPreviewData(v, project, []appspec.Spec{db.WithDefaults()})
 		if err != nil || len(data.Sources) > 0 &&
 			!add(fsm.CopyPreviewData{Project: project, Volumes: map[string]int64{db.Volumes[0].Name: 0}, Node: data.Nodes[len(data.Nodes)-1]}) {
 			return
 		}
 	}
-	for _, spec := range []fsm.Spec{db, web} {
+	for _, spec := range []appspec.Spec{db, web} {
 		if put, ok := putCommand(v, spec); !ok || !add(put) {
 			return
 		}

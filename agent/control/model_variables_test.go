@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const promiseVariables = "a variable changes only by a command that names it"
@@ -52,7 +53,7 @@ func storedVariables(v *fsm.State) modelVariables {
 	return all
 }
 
-func (v modelVariables) add(service string, variables map[string]fsm.SetVariable) {
+func (v modelVariables) add(service string, variables map[string]appspec.SetVariable) {
 	for name, variable := range variables {
 		v[variableKey{service, name}] = variable.Value
 	}

@@ -9,6 +9,7 @@ import (
 
 	"orch/agent/api/plan"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The promises about what 'orchctl history' shows.
@@ -119,7 +120,7 @@ func (m *clusterModel) checkWay(w modelWay) {
 	}
 }
 
-func (m *clusterModel) checkCoverage(w modelWay, spec fsm.Spec) {
+func (m *clusterModel) checkCoverage(w modelWay, spec appspec.Spec) {
 	named := slices.Concat(w.Volumes, w.MissingVolumes, w.ExcludedVolumes)
 	for _, v := range spec.Volumes {
 		if m.releases[w.to].versions[v.Key(1)] != 0 && !slices.Contains(named, v.Name) {

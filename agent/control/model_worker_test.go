@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Times of nodes and containers in the model, in ms.
@@ -50,7 +51,7 @@ type modelNode struct {
 
 // modelContainer is the container of a row, a before command or a job.
 type modelContainer struct {
-	spec    fsm.Spec
+	spec    appspec.Spec
 	row     fsm.Container // zero for a command
 	command string        // identifies the attempt or the run
 	job     string

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -20,8 +21,8 @@ var workerWords = []string{
 	"cron", "consumer", "start-first", "after-consumer", "parallel", "long-job", "hourly", "pauseworker",
 }
 
-func makeWorker(s *fsm.Spec, replicas int) {
-	s.Scale = fsm.Scale{Min: replicas, Max: 4}
+func makeWorker(s *appspec.Spec, replicas int) {
+	s.Scale = appspec.Scale{Min: replicas, Max: 4}
 	s.Health.Command = []string{"true"}
 	s.Source.Marks.AllowsWorker = true
 }
@@ -36,8 +37,8 @@ func (n *modelNode) reportListening(row fsm.Container) {
 }
 
 // stopsFirst reports whether a revision may have to do without a stand-in.
-func (m *clusterModel) stopsFirst(s fsm.Spec) bool {
-	return m.s.StopsFirst(s) || (s.MayBeWorker() && s.Rollout.Order != fsm.StartFirst)
+func (m *clusterModel) stopsFirst(s appspec.Spec) bool {
+	return m.s.StopsFirst(s) || (s.MayBeWorker() && s.Rollout.Order != appspec.StartFirst)
 }
 
 // workerLimit returns the most replicas that a plan which is still on its way may have seen. ok is false if such a

@@ -7,17 +7,19 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // deployWithCheck applies a new build of acts, and sets the result of all health commands.
-func deployWithCheck(c *fakeCluster, image string, h fsm.Health, result func(row fsm.Container) (ExecResult, error)) {
+func deployWithCheck(c *fakeCluster, image string, h appspec.Health,
+	result func(row fsm.Container) (ExecResult, error)) {
 	setHealthCommand(c, result)
-	c.mustPropose(fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: image, Health: h, Scale: fsm.Scale{Min: 2}}.WithDefaults()})
+	c.mustPropose(fsm.PutService{Spec: appspec.Spec{Name: "acts", Image: image, Health: h, Scale: appspec.Scale{Min: 2}}.WithDefaults()})
 }
 
 func TestCheckThatNeverPassedIsIgnoredUntilABuildPassesIt(t *testing.T) {
 	withTwoNodesAndLeader(t, func(c *fakeCluster) {
-		h := fsm.Health{Command: []string{"check"}, IgnoreAfter: fsm.Duration(10 * time.Second)}
+		h := appspec.Health{Command: []string{"check"}, IgnoreAfter: appspec.Duration(10 * time.Second)}
 		result := func(row fsm.Container) (ExecResult, error) {
 			if row.Image == "fixed" {
 				return ExecResult{}, nil
@@ -40,16 +42,16 @@ func TestCheckThatNeverPassedIsIgnoredUntilABuildPassesIt(t *testing.T) {
 
 func TestFallbackReplacesMissingHealthCommand(t *testing.T) {
 	for name, tc := range map[string]struct {
-		health fsm.Health
+		health appspec.Health
 		result ExecResult
 		err    error
 	}{
-		"no HEALTHCHECK":  {fsm.Health{Type: fsm.HealthImage}, ExecResult{}, ErrNoHealthCommand},
-		"missing program": {fsm.Health{Command: []string{"curl"}, IgnoreAfter: fsm.Duration(time.Hour)}, ExecResult{Code: exitNotFound}, nil},
+		"no HEALTHCHECK":  {appspec.Health{Type: appspec.HealthImage}, ExecResult{}, ErrNoHealthCommand},
+		"missing program": {appspec.Health{Command: []string{"curl"}, IgnoreAfter: appspec.Duration(time.Hour)}, ExecResult{Code: exitNotFound}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withTwoNodesAndLeader(t, func(c *fakeCluster) {
-				tc.health.Fallback, tc.health.Path = fsm.HealthHTTP, "/health"
+				tc.health.Fallback, tc.health.Path = appspec.HealthHTTP, "/health"
 				deployWithCheck(c, "acts:1", tc.health, func(fsm.Container) (ExecResult, error) { return tc.result, tc.err })
 				c.waitUntil(5*time.Second, "healthy", healthyRows(2))
 				c.net.container("b:8001").setFaults(true, false)
@@ -63,9 +65,10 @@ func TestFallbackReplacesMissingHealthCommand(t *testing.T) {
 
 func TestFailingImageCheckIsNamed(t *testing.T) {
 	withTwoNodesAndLeader(t, func(c *fakeCluster) {
-		deployWithCheck(c, "acts:1", fsm.Health{Type: fsm.HealthImage}, func(fsm.Container) (ExecResult, error) {
-			return ExecResult{Code: exitNotFound, Output: "curl: not found"}, nil
-		})
+		deployWithCheck(c, "acts:1", appspec.Health{Type: appspec.HealthImage},
+			func(fsm.Container) (ExecResult, error) {
+				return ExecResult{Code: exitNotFound, Output: "curl: not found"}, nil
+			})
 		c.waitUntil(time.Minute, "the reason", func(*fsm.State) bool {
 			return strings.Contains(c.dump(), "the image's HEALTHCHECK exited with code 127: curl: not found")
 		})
@@ -74,7 +77,7 @@ func TestFailingImageCheckIsNamed(t *testing.T) {
 
 func TestFailingCheckIsShownBeforeALongStartDeadline(t *testing.T) {
 	withTwoNodesAndLeader(t, func(c *fakeCluster) {
-		h := fsm.Health{Command: []string{"check"}, StartTimeout: fsm.Duration(10 * time.Minute)}
+		h := appspec.Health{Command: []string{"check"}, StartTimeout: appspec.Duration(10 * time.Minute)}
 		deployWithCheck(c, "acts:1", h, func(fsm.Container) (ExecResult, error) { return ExecResult{Code: 1, Output: "no database"}, nil })
 		c.waitUntil(time.Minute, "the first container shows the failure", func(v *fsm.State) bool {
 			row, _ := v.Container("acts", 1)
@@ -100,7 +103,7 @@ func TestNewLeaderKeepsIgnoringACheck(t *testing.T) {
 		c := newFakeCluster(t, "a", "b")
 		defer c.startDefaultWorkers("a", "b")()
 		_, stop := c.startLeader("a")
-		deployWithCheck(c, "broken", fsm.Health{Command: []string{"check"}, IgnoreAfter: fsm.Duration(10 * time.Second)},
+		deployWithCheck(c, "broken", appspec.Health{Command: []string{"check"}, IgnoreAfter: appspec.Duration(10 * time.Second)},
 			func(fsm.Container) (ExecResult, error) { return ExecResult{Code: 1}, nil })
 		c.waitUntil(time.Minute, "it serves anyway", healthyRows(2))
 		unchanged := c.sameGenerations(c.generations())

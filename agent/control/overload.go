@@ -8,6 +8,7 @@ import (
 	"orch/agent/control/health"
 	"orch/agent/control/probe"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The health check of an overloaded container waits behind its requests, and times out like that of a hung
@@ -75,7 +76,7 @@ func (h *healthChecker) startStuckProbe(ctx context.Context, v *fsm.State, w *ro
 	sv, _ := v.Service(w.row.Service)
 	row := w.row
 	s, addr := sv.SpecOf(row), h.cfg.DialAddr(v, row)
-	if s.HealthType() != fsm.HealthHTTP || checksOnOwner(s) || !health.MayFailOpen(v, sv, row) {
+	if s.HealthType() != appspec.HealthHTTP || checksOnOwner(s) || !health.MayFailOpen(v, sv, row) {
 		return
 	}
 

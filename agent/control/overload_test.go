@@ -8,6 +8,7 @@ import (
 
 	"orch/agent/control/health"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // serveEvery makes acts/1 serve a request at each interval.
@@ -34,9 +35,9 @@ func (c *fakeCluster) failFirstRow(result ExecResult) {
 	})
 }
 
-func overloadSpec(command ...string) fsm.Spec {
+func overloadSpec(command ...string) appspec.Spec {
 	s := testSpec(2)
-	s.Health.Silence = fsm.Duration(20 * time.Second)
+	s.Health.Silence = appspec.Duration(20 * time.Second)
 	s.Health.Failures = 3
 	s.Health.Command = command
 	return s
@@ -46,7 +47,7 @@ func firstRowReplaced(v *fsm.State) bool { return v.Containers[0].Generation > 1
 
 func TestOverloadedContainerIsLeftAloneUntilItHangs(t *testing.T) {
 	for name, tt := range map[string]struct {
-		spec   fsm.Spec
+		spec   appspec.Spec
 		result ExecResult
 	}{
 		"http":            {overloadSpec(), ExecResult{}},

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // UnplacedRows returns, by service, the first container of its newest revision that no node can
@@ -75,5 +76,6 @@ func (sr *scheduler) placementObstacle(sv fsm.Service, number int) string {
 }
 
 func noPortReason() string {
-	return fmt.Sprintf("waiting for a free port in the range %d to %d: scale a service down", firstPort, fsm.MaxPort)
+	return fmt.Sprintf("waiting for a free port in the range %d to %d: scale a service down", firstPort,
+		appspec.MaxPort)
 }

@@ -6,34 +6,38 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestUnplacedRowsSayWhy(t *testing.T) {
-	noSuchLabel := func(s *fsm.Spec) { s.Nodes = map[string]string{"disk": "sdd"} }
-	replicas := func(s *fsm.Spec) {
-		s.Volumes, s.Scale.Min, s.Scale.Max = []fsm.Volume{{Name: "data", Target: "/data", Scope: fsm.ScopeReplica}}, 4, 4
+	noSuchLabel := func(s *appspec.Spec) { s.Nodes = map[string]string{"disk": "sdd"} }
+	replicas := func(s *appspec.Spec) {
+		s.Volumes, s.Scale.Min, s.Scale.Max = []appspec.Volume{{Name: "data", Target: "/data", Scope: appspec.ScopeReplica}}, 4, 4
 	}
 	for name, tc := range map[string]struct {
-		first  func(*fsm.Spec) // the running revision; nil for a new service
+		first  func(*appspec.Spec) // the running revision; nil for a new service
 		drain  bool
-		edit   func(*fsm.Spec)
+		edit   func(*appspec.Spec)
 		number int
 		want   string
 	}{
 		"fits":                   {edit: noEdit},
 		"update that fits":       {first: noEdit, edit: nextImage},
-		"too little memory":      {edit: func(s *fsm.Spec) { s.Resources.MemoryMiB = 1 << 20 }},
+		"too little memory":      {edit: func(s *appspec.Spec) { s.Resources.MemoryMiB = 1 << 20 }},
 		"label":                  {edit: noSuchLabel, number: 1, want: "no node has disk=sdd"},
-		"label and a new volume": {edit: func(s *fsm.Spec) { noSuchLabel(s); withSingleWriter(s) }, number: 1, want: "no node has disk=sdd"},
-		"label and replicas":     {edit: func(s *fsm.Spec) { noSuchLabel(s); replicas(s) }, number: 1, want: "no node has disk=sdd"},
-		"label in an update":     {first: noEdit, edit: func(s *fsm.Spec) { noSuchLabel(s); nextImage(s) }, number: 2, want: "no node has disk=sdd"},
-		"label and a new before command": {first: noEdit, edit: func(s *fsm.Spec) { noSuchLabel(s); s.Before = []string{"migrate"} },
+		"label and a new volume": {edit: func(s *appspec.Spec) { noSuchLabel(s); withSingleWriter(s) }, number: 1, want: "no node has disk=sdd"},
+		"label and replicas":     {edit: func(s *appspec.Spec) { noSuchLabel(s); replicas(s) }, number: 1, want: "no node has disk=sdd"},
+		"label in an update":     {first: noEdit, edit: func(s *appspec.Spec) { noSuchLabel(s); nextImage(s) }, number: 2, want: "no node has disk=sdd"},
+		"label and a new before command": {first: noEdit, edit: func(s *appspec.Spec) { noSuchLabel(s); s.Before = []string{"migrate"} },
 			number: 2, want: "no node has disk=sdd"},
-		"data outranks the label": {first: withSingleWriter, edit: func(s *fsm.Spec) { noSuchLabel(s); nextImage(s) }},
-		"all nodes drained":       {drain: true, edit: noEdit, number: 1, want: "alive and not drained"},
-		"per_node":                {edit: func(s *fsm.Spec) { s.Scale.Min, s.Scale.PerNode = 4, 1 }, number: 4, want: "scale.per_node (1)"},
-		"a replica too many":      {edit: replicas, number: 4, want: "every eligible node has a replica"},
-		"ports":                   {edit: func(s *fsm.Spec) { s.Scale.Min, s.Scale.Max = 1001, 1001 }, number: 1001, want: "free port"},
+		"data outranks the label": {first: withSingleWriter, edit: func(s *appspec.Spec) {
+			noSuchLabel(s)
+			nextImage(s)
+		}},
+		"all nodes drained":  {drain: true, edit: noEdit, number: 1, want: "alive and not drained"},
+		"per_node":           {edit: func(s *appspec.Spec) { s.Scale.Min, s.Scale.PerNode = 4, 1 }, number: 4, want: "scale.per_node (1)"},
+		"a replica too many": {edit: replicas, number: 4, want: "every eligible node has a replica"},
+		"ports":              {edit: func(s *appspec.Spec) { s.Scale.Min, s.Scale.Max = 1001, 1001 }, number: 1001, want: "free port"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newLifecycleCluster(t)
@@ -42,7 +46,7 @@ func TestUnplacedRowsSayWhy(t *testing.T) {
 				level = fsm.ProjectLevel // later ones refuse the spec
 			}
 			c.apply(fsm.SetLevel{Level: level, Seen: c.s.Applied})
-			spec := fsm.Spec{Name: "web", Image: "web:1"}
+			spec := appspec.Spec{Name: "web", Image: "web:1"}
 			if tc.first != nil {
 				tc.first(&spec)
 				c.deploy(spec)

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestUpcomingNamesObstacleAndFix(t *testing.T) {
@@ -16,7 +17,7 @@ func TestUpcomingNamesObstacleAndFix(t *testing.T) {
 	rolling := []fsm.Service{{Name: "acts", Spec: testSpec(1), Revisions: []fsm.Revision{good, next}, Decision: fsm.Decision{Desired: 1}}}
 	full := func() (rows []fsm.Container) {
 		rows = append(rows, row)
-		for port := 8001; port <= fsm.MaxPort; port++ {
+		for port := 8001; port <= appspec.MaxPort; port++ {
 			r := row
 			r.Service, r.Number, r.Port = "other", port, port
 			rows = append(rows, r)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // upcomingVolumes lists volume moves and the services that are waiting for a volume.
@@ -68,7 +69,7 @@ func startObstacle(v *fsm.State, sv fsm.Service) string {
 	rows := v.Rows(sv.Name)
 	for number := 1; number <= max(1, sv.Decision.Desired); number++ {
 		if slices.ContainsFunc(rows, func(row fsm.Container) bool {
-			return row.Build == sv.Newest().Build && (row.Number == number || !sv.Spec.HasScope(fsm.ScopeReplica))
+			return row.Build == sv.Newest().Build && (row.Number == number || !sv.Spec.HasScope(appspec.ScopeReplica))
 		}) {
 			continue
 		}

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestAtomicIsFinishedOnceWithinTheScopeOfItsUser(t *testing.T) {
@@ -20,8 +21,8 @@ func TestAtomicIsFinishedOnceWithinTheScopeOfItsUser(t *testing.T) {
 			}
 		}
 		commit(0, fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel})
-		web := fsm.Spec{Name: "web", Project: "shop", Image: "web:1", Private: true}.WithDefaults()
-		web.Mounts = []fsm.Mount{{Source: "/srv", Target: "/srv"}}
+		web := appspec.Spec{Name: "web", Project: "shop", Image: "web:1", Private: true}.WithDefaults()
+		web.Mounts = []appspec.Mount{{Source: "/srv", Target: "/srv"}}
 		commit(0, fsm.PutService{Spec: web})
 		web.Image, web.Mounts = "web:2", nil
 		v.Trust.People = []fsm.User{{Name: "ci", Role: fsm.RoleDeploy, Projects: "shop"}}

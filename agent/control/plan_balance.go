@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // rebalanceMove names a row to move to another node. The zero value means no move.
@@ -129,7 +130,7 @@ func isRestartedByCopy(v *fsm.State, row fsm.Container, now int64) bool {
 			return false
 		}
 		_, method := v.StandbyGroup(r.Key)
-		return method == fsm.QuiesceStop
+		return method == appspec.QuiesceStop
 	})
 }
 

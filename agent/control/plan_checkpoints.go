@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // planCheckpointTimeouts cancels the checkpoints that were not copied in time.
@@ -16,7 +17,7 @@ func planCheckpointTimeouts(v *fsm.State, now int64) (plan []Action) {
 			continue
 		}
 
-		reason := "it was not copied within " + fsm.FormatDuration(time.Duration(c.Deadline-c.At)*time.Millisecond)
+		reason := "it was not copied within " + appspec.FormatDuration(time.Duration(c.Deadline-c.At)*time.Millisecond)
 		cause := c.Failure.Reason
 		for _, volume := range c.Volumes {
 			if _, err := v.StandbySource(volume.Key); err != nil && volume.Copy.ID == 0 {

@@ -5,13 +5,14 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestPlanStandbyForCheckpoints(t *testing.T) {
 	const timeout = 20 * time.Second
 	begin := func(f *planFixture) {
 		f.must(fsm.BeginCheckpoint{Project: modelProject, Request: "r", Volumes: []string{modelDB},
-			Timeout: fsm.Duration(timeout)})
+			Timeout: appspec.Duration(timeout)})
 	}
 	m := modelAfter("apply db", "wait 8s")
 	first, _ := m.s.BackupRecord(modelDB)
@@ -43,7 +44,7 @@ func TestPlanStandbyForCheckpoints(t *testing.T) {
 		{"a third does not overwrite the first before that is stored", func(f *planFixture) {
 			for _, request := range []string{"first", "second"} {
 				f.must(fsm.BeginCheckpoint{Project: modelProject, Request: request, Volumes: []string{modelDB},
-					Timeout: fsm.Duration(timeout)})
+					Timeout: appspec.Duration(timeout)})
 				f.finishCopy()
 			}
 			begin(f)
@@ -65,10 +66,10 @@ func TestCheckpointOfAVolumeWithoutABackup(t *testing.T) {
 	m := modelAfter("apply db", "wait 8s")
 	f := &planFixture{t, m.s, m.now}
 	sv, _ := f.s.Service(modelDB)
-	sv.Spec.Volumes = []fsm.Volume{{Name: modelDB, Target: sv.Spec.Volumes[0].Target, Scope: fsm.ScopeCluster}}
+	sv.Spec.Volumes = []appspec.Volume{{Name: modelDB, Target: sv.Spec.Volumes[0].Target, Scope: appspec.ScopeCluster}}
 	f.must(fsm.PutService{Spec: sv.Spec})
 	f.must(fsm.BeginCheckpoint{Project: modelProject, Request: "r", Volumes: []string{modelDB},
-		NewBackups: []string{modelDB}, Timeout: fsm.Duration(time.Minute)})
+		NewBackups: []string{modelDB}, Timeout: appspec.Duration(time.Minute)})
 	id := f.s.Applied
 	f.wantPlan(planStandby, []string{"checkpoint copy"})
 	f.finishCopy()

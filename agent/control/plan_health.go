@@ -7,6 +7,7 @@ import (
 
 	"orch/agent/control/health"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // planHealth turns probe results into status changes and restarts. Rows that this term has not
@@ -109,11 +110,12 @@ func (rp *repairPlanner) restartReason(row fsm.Container, sv fsm.Service, state 
 	switch {
 	case state == fsm.RowFailingCheck:
 		lasted := (time.Duration(rp.now-row.UnhealthySince) * time.Millisecond).Round(time.Second)
-		return fmt.Sprintf("unhealthy for %s: %s", fsm.FormatDuration(lasted), h.Reason)
+		return fmt.Sprintf("unhealthy for %s: %s", appspec.FormatDuration(lasted), h.Reason)
 	case state == fsm.RowUnresponsive:
-		return fmt.Sprintf("unresponsive for %s: %s", fsm.FormatDuration(sv.SpecOf(row).SilentFor()), h.Reason)
+		return fmt.Sprintf("unresponsive for %s: %s", appspec.FormatDuration(sv.SpecOf(row).SilentFor()), h.Reason)
 	case state == fsm.RowPortClosed:
-		return fmt.Sprintf("no connection accepted for %s: %s", fsm.FormatDuration(health.ClosedPortLimit), h.Reason)
+		return fmt.Sprintf("no connection accepted for %s: %s", appspec.FormatDuration(health.ClosedPortLimit),
+			h.Reason)
 	case row.Health() == fsm.RowBackingOff && recorded != row.Reason: // the backoff has recorded why
 		return recorded
 	case row.Health() != fsm.RowBackingOff && !h.WasHealthy:
@@ -173,7 +175,7 @@ func (rp *repairPlanner) planExited(row fsm.Container, sv fsm.Service) {
 // long may be unable to start it.
 func (rp *repairPlanner) planLaunching(row fsm.Container, sv fsm.Service) {
 	limit := startLimit(rp.v, row) + launchLimit.Milliseconds()
-	reason := fmt.Sprintf("node %s has not started it within %s", row.Node, fsm.FormatDuration(time.Duration(limit)*time.Millisecond))
+	reason := fmt.Sprintf("node %s has not started it within %s", row.Node, appspec.FormatDuration(time.Duration(limit)*time.Millisecond))
 	code := fsm.CauseNodeFault
 	if row.Cause().Code == fsm.CauseNoEngine {
 		code, reason = fsm.CauseNoEngine, fsm.WithoutBackOff(row.Reason)

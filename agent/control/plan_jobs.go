@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const (
@@ -87,7 +88,7 @@ func planJob(v *fsm.State, sv fsm.Service, j fsm.JobState, now int64, wall time.
 
 // nextDue returns the first due time (ms) after wall that has not had a run. It returns 0 if this
 // node does not know the job's time zone.
-func nextDue(job fsm.Job, j fsm.JobState, wall time.Time) int64 {
+func nextDue(job appspec.Job, j fsm.JobState, wall time.Time) int64 {
 	for {
 		var err error
 		if wall, err = job.NextDue(wall); err != nil {
@@ -130,7 +131,7 @@ func abandonedRun(v *fsm.State, sv fsm.Service, j fsm.JobState, now int64) (fsm.
 	return "", ""
 }
 
-func hasSplitVolumes(v *fsm.State, spec fsm.Spec) bool {
+func hasSplitVolumes(v *fsm.State, spec appspec.Spec) bool {
 	records := slices.DeleteFunc(v.VolumesOf(spec, 0), func(r fsm.VolumeRecord) bool { return r.Node == "" })
 	return len(records) > 1 && ownedElsewhere(v, records, records[0].Node)
 }
@@ -183,7 +184,7 @@ func placeJob(v *fsm.State, sv fsm.Service, name string) (revision fsm.Revision,
 		}
 
 		b, _ := v.BackupRecord(r.Key)
-		copyAwaitsStop := b.Run.Method == fsm.QuiesceStop && b.Run.Phase == fsm.StandbyCopied
+		copyAwaitsStop := b.Run.Method == appspec.QuiesceStop && b.Run.Phase == fsm.StandbyCopied
 		if r.StoppedForCopy || (!pending && copyAwaitsStop) {
 			return revision, "", fmt.Sprintf("volume %s is %s", r.Key, r.FrozenReason())
 		}

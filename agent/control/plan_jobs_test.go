@@ -8,19 +8,20 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // jobModel adds the plan for the job shop/backup, and a wall clock that starts at noon.
 type jobModel struct {
 	*planModel
-	spec    fsm.Spec
+	spec    appspec.Spec
 	wall    time.Time
 	result  fsm.JobStatus // with which runs end at once; empty lets them hang
 	started []string      // the wall-clock time of each start
 }
 
-func newJobModel(t *testing.T, spec fsm.Spec, schedule string, timeout time.Duration) *jobModel {
-	spec.Jobs = map[string]fsm.Job{"backup": {Schedule: schedule, Command: []string{"backup"}, Timeout: fsm.Duration(timeout)}}
+func newJobModel(t *testing.T, spec appspec.Spec, schedule string, timeout time.Duration) *jobModel {
+	spec.Jobs = map[string]appspec.Job{"backup": {Schedule: schedule, Command: []string{"backup"}, Timeout: appspec.Duration(timeout)}}
 	m := &jobModel{planModel: newPlanModel(t, spec), spec: spec, wall: time.Date(2026, 6, 1, 12, 0, 0, 0, time.UTC), result: fsm.JobSucceeded}
 	m.pass()
 	return m
@@ -82,7 +83,7 @@ func TestChangedScheduleDoesNotFireForThePast(t *testing.T) {
 	m := newJobModel(t, dataSpec("shop", "", 1), "0 3 * * *", 0)
 	unchanged := m.checkUnchanged()
 	m.wantStarts(2*time.Hour, "")
-	m.spec.Jobs = map[string]fsm.Job{"backup": {Schedule: "0 13 * * *", Command: []string{"backup"}}}
+	m.spec.Jobs = map[string]appspec.Job{"backup": {Schedule: "0 13 * * *", Command: []string{"backup"}}}
 	m.putServices(m.spec)
 	m.wantStarts(24*time.Hour, "02T13:00")
 	m.spec.Jobs = nil
@@ -96,7 +97,7 @@ func TestChangedScheduleDoesNotFireForThePast(t *testing.T) {
 func TestSuspendedJobRunsOnlyOnRequest(t *testing.T) {
 	m := newJobModel(t, dataSpec("shop", "", 1), "0 * * * *", 0)
 	unchanged, active := m.checkUnchanged(), m.spec.Jobs
-	m.spec.Jobs = map[string]fsm.Job{"backup": {Schedule: "0 * * * *", Command: []string{"backup"}, Suspend: true}}
+	m.spec.Jobs = map[string]appspec.Job{"backup": {Schedule: "0 * * * *", Command: []string{"backup"}, Suspend: true}}
 	m.putServices(m.spec)
 	m.wantStarts(150*time.Minute, "")
 	m.tryApply(fsm.RequestJob{Service: "shop", Job: "backup", ID: "by-hand"})
@@ -173,7 +174,7 @@ func TestJobUsesTheServingRevision(t *testing.T) {
 }
 
 func TestRunHoldsItsVolume(t *testing.T) {
-	m := newJobModel(t, dataSpec("shop", fsm.ScopeCluster, 1, "data"), "* * * * *", 0)
+	m := newJobModel(t, dataSpec("shop", appspec.ScopeCluster, 1, "data"), "* * * * *", 0)
 	m.result = ""
 	m.wantStarts(time.Minute, "01T12:01")
 	record, _ := m.s.Volume("data")

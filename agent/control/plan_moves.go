@@ -7,6 +7,7 @@ import (
 
 	"orch/agent/lib/backoff"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const (
@@ -223,13 +224,14 @@ func abortReason(v *fsm.State, r fsm.VolumeRecord, now int64) string {
 
 		limit := sv.GraceOf(row) + freezeMargin
 		if r.Frozen() && row.Observed != fsm.Stopped && now-max(r.Move.Since, row.DrainDeadline) >= limit.Milliseconds() {
-			return fmt.Sprintf("%s/%d has not stopped within %s", row.Service, row.Number, fsm.FormatDuration(limit))
+			return fmt.Sprintf("%s/%d has not stopped within %s", row.Service, row.Number,
+				appspec.FormatDuration(limit))
 		}
 	}
 
 	limit := map[fsm.MovePhase]time.Duration{fsm.MoveCopying: copyStallTimeout, fsm.MoveFrozen: finalStallTimeout}[r.Move.Phase]
 	if limit > 0 && now-lastProgress >= limit.Milliseconds() {
-		return fmt.Sprintf("node %s has reported no progress for %s", target.ID, fsm.FormatDuration(limit))
+		return fmt.Sprintf("node %s has reported no progress for %s", target.ID, appspec.FormatDuration(limit))
 	}
 
 	return ""

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // planNodes updates the status of nodes. Marking a node dead, or alive again, requires gossip and a
@@ -89,7 +90,7 @@ func planVoters(v *fsm.State, list []Voter, health map[string]memberHealth, cfg 
 			p.planJoin(n)
 		case !m.Voter && health[n.ID].Healthy && health[n.ID].For >= cfg.Stable:
 			p.addChange(membershipChange{kind: addVoter, node: n.ID, addr: n.RaftAddr,
-				reason: fmt.Sprintf("it has kept up for %s", fsm.FormatDuration(cfg.Stable))})
+				reason: fmt.Sprintf("it has kept up for %s", appspec.FormatDuration(cfg.Stable))})
 		}
 	}
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // stateWithPreviews has previews with three services each. The nth expires at time n.
@@ -17,7 +18,7 @@ func stateWithPreviews(n int) *fsm.State {
 		name := fmt.Sprintf("%03d", i)
 		v.Projects = append(v.Projects, fsm.Project{Name: "shop-" + name, Isolated: true, Preview: fsm.Preview{Parent: "shop", Name: name, Expires: int64(i)}})
 		for _, service := range []string{"api", "db", "web"} {
-			spec := fsm.Spec{Name: "shop-" + name + "-" + service, Project: "shop-" + name, Hosts: []string{name + "-shop.example"}}
+			spec := appspec.Spec{Name: "shop-" + name + "-" + service, Project: "shop-" + name, Hosts: []string{name + "-shop.example"}}
 			v.Services = append(v.Services, fsm.Service{Name: spec.Name, Spec: spec, Decision: fsm.Decision{Desired: 1}, Revisions: []fsm.Revision{{Number: 1, Spec: spec}}})
 		}
 	}
@@ -38,7 +39,7 @@ func TestPreviewsAreRemovedStepByStep(t *testing.T) {
 
 func TestOtherCertificatesAreOrderedBeforeThoseOfPreviews(t *testing.T) {
 	v := stateWithPreviews(5)
-	v.Services = append(v.Services, fsm.Service{Name: "web", Spec: fsm.Spec{Project: "shop", Hosts: []string{"www.other"}}})
+	v.Services = append(v.Services, fsm.Service{Name: "web", Spec: appspec.Spec{Project: "shop", Hosts: []string{"www.other"}}})
 	want := func(names string) {
 		t.Helper()
 		if orders, _, _ := planCertificates(v, 1000); strings.Join(orders, " ") != names {

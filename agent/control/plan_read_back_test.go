@@ -6,19 +6,20 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const hoursPerWeek = 7 * 24
 
 // newReadBackModel gives volume a that backup. Volume b keeps its verify command.
-func newReadBackModel(t *testing.T, backup fsm.Backup) *verifyModel {
+func newReadBackModel(t *testing.T, backup appspec.Backup) *verifyModel {
 	m := newVerifyModel(t, true)
 	m.s.Level = fsm.IntegrityLevel
 	m.setBackupOfA(backup)
 	return m
 }
 
-func (m *verifyModel) setBackupOfA(backup fsm.Backup) {
+func (m *verifyModel) setBackupOfA(backup appspec.Backup) {
 	_, volume, _ := m.s.BackupOwner("a")
 	*volume.Backup = backup
 }
@@ -52,7 +53,7 @@ func (m *verifyModel) failsVerification(key string) bool {
 }
 
 func TestBackupsWithoutACommandAndTheExportAreReadWeekly(t *testing.T) {
-	m := newReadBackModel(t, fsm.Backup{})
+	m := newReadBackModel(t, appspec.Backup{})
 	m.s.Export.ID = "export"
 	reads := m.hoursOfReads(2*hoursPerWeek, fsm.ReadBackWhole)
 	for _, key := range []string{"a", fsm.ExportKey} {
@@ -66,7 +67,7 @@ func TestBackupsWithoutACommandAndTheExportAreReadWeekly(t *testing.T) {
 }
 
 func TestNothingIsReadBackBelowItsLevel(t *testing.T) {
-	m := newReadBackModel(t, fsm.Backup{})
+	m := newReadBackModel(t, appspec.Backup{})
 	m.lowerLevel(fsm.DeploymentLevel)
 	if plan := planReadBacks(m.s, m.now); len(plan) > 0 || m.tryApply(fsm.RequestVerification{Key: "a"}) {
 		t.Errorf("plan = %+v, want none, and a refused request", plan)
@@ -74,7 +75,7 @@ func TestNothingIsReadBackBelowItsLevel(t *testing.T) {
 }
 
 func TestReadBackOffReadsOnlyOnRequest(t *testing.T) {
-	m := newReadBackModel(t, fsm.Backup{ReadBack: "off"})
+	m := newReadBackModel(t, appspec.Backup{ReadBack: "off"})
 	m.tryApply(fsm.RequestVerification{Key: "a"})
 	if hours := m.hoursOfReads(2*hoursPerWeek, fsm.ReadBackDamaged)["a"]; !slices.Equal(hours, []int{0}) {
 		t.Errorf("read in hours %v, want only at the request", hours)
@@ -82,7 +83,7 @@ func TestReadBackOffReadsOnlyOnRequest(t *testing.T) {
 }
 
 func TestOnlyDamageFailsTheVerificationUntilAReadPasses(t *testing.T) {
-	m := newReadBackModel(t, fsm.Backup{})
+	m := newReadBackModel(t, appspec.Backup{})
 	retries := []int{0, 1, 3, 7, 15}
 	for _, step := range []struct {
 		result fsm.ReadBackResult
@@ -104,7 +105,7 @@ func TestOnlyDamageFailsTheVerificationUntilAReadPasses(t *testing.T) {
 
 func TestDamageInARestoreCountsIfItRepeats(t *testing.T) {
 	for _, result := range []fsm.ReadBackResult{fsm.ReadBackWhole, fsm.ReadBackGone, fsm.ReadBackDamaged} {
-		m := newReadBackModel(t, fsm.Backup{ReadBack: "off"})
+		m := newReadBackModel(t, appspec.Backup{ReadBack: "off"})
 		m.tryApply(fsm.SuspectBackup{Key: "b", Node: "n1", Backup: "older"})
 		if _, run := m.planReads(); run.Suspect != "older" {
 			t.Fatalf("run = %+v, want one of the restored backup", run)
@@ -123,7 +124,7 @@ func TestDamageInARestoreCountsIfItRepeats(t *testing.T) {
 }
 
 func TestOneReadBackRunsWithoutALimitUntilItsNodeIsDown(t *testing.T) {
-	m := newReadBackModel(t, fsm.Backup{})
+	m := newReadBackModel(t, appspec.Backup{})
 	m.s.Export.ID = "export"
 	m.tryApply(fsm.RequestVerification{Key: "a"})
 	_, first := m.planReads()
@@ -139,18 +140,18 @@ func TestOneReadBackRunsWithoutALimitUntilItsNodeIsDown(t *testing.T) {
 }
 
 func TestTurningReadBackOffEndsARun(t *testing.T) {
-	m := newReadBackModel(t, fsm.Backup{})
+	m := newReadBackModel(t, appspec.Backup{})
 	m.planReads()
 	m.now += hoursPerWeek * time.Hour.Milliseconds()
 	_, before := m.planReads()
-	m.setBackupOfA(fsm.Backup{ReadBack: "off"})
+	m.setBackupOfA(appspec.Backup{ReadBack: "off"})
 	if _, after := m.planReads(); before.ID == 0 || after.ID != 0 {
 		t.Errorf("runs = %+v and %+v, want one and then none", before, after)
 	}
 }
 
 func TestDamagedExportIsReadAgainAfterARequestedOne(t *testing.T) {
-	m := newReadBackModel(t, fsm.Backup{ReadBack: "off"})
+	m := newReadBackModel(t, appspec.Backup{ReadBack: "off"})
 	m.s.BackupRepository.Export = true
 	m.s.Export = fsm.ExportRecord{ID: "old", ReadBack: fsm.ReadBack{Damage: fsm.BackupFailure{At: m.now, Count: 9}}}
 	m.tryApply(fsm.RequestExport{By: "alice"})
@@ -162,7 +163,7 @@ func TestDamagedExportIsReadAgainAfterARequestedOne(t *testing.T) {
 }
 
 func TestDamagedExportIsNotReadWhileAUserWaitsForAnother(t *testing.T) {
-	m := newReadBackModel(t, fsm.Backup{})
+	m := newReadBackModel(t, appspec.Backup{})
 	m.s.BackupRepository.Export = true
 	m.s.Export = fsm.ExportRecord{ID: "old", ReadBack: fsm.ReadBack{Damage: fsm.BackupFailure{At: m.now, Count: 2}}}
 	m.tryApply(fsm.RequestExport{By: "alice"})
@@ -172,7 +173,7 @@ func TestDamagedExportIsNotReadWhileAUserWaitsForAnother(t *testing.T) {
 }
 
 func TestOnlyTheFirstBackupAfterDamageIsReadAtOnce(t *testing.T) {
-	m := newReadBackModel(t, fsm.Backup{ReadBack: "off"})
+	m := newReadBackModel(t, appspec.Backup{ReadBack: "off"})
 	m.tryApply(fsm.RequestVerification{Key: "a"})
 	m.hoursOfReads(1, fsm.ReadBackDamaged)
 
@@ -186,7 +187,7 @@ func TestOnlyTheFirstBackupAfterDamageIsReadAtOnce(t *testing.T) {
 }
 
 func TestDeletedBackupStartsOneCopy(t *testing.T) {
-	m := newReadBackModel(t, fsm.Backup{})
+	m := newReadBackModel(t, appspec.Backup{})
 	volume, _ := m.s.Volume("a")
 	m.s.Backups[0].Standby.Epoch = volume.Epoch
 	isDue := func() bool { return standbyDueAt(m.s, "a", m.record("a").Standby.Node) <= m.now }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // RebootObservation is what a rolling reboot needs to know beyond the state.
@@ -46,7 +47,7 @@ func planReboot(v *fsm.State, seen RebootObservation, now int64) []Action {
 	}
 	waiting, failure := fsm.ShortenReason(rebootObstacle(v, seen, now), 0), rebootFailure(v)
 	if failure == "" && now >= r.Deadline() { // also if all is well now, because there may have been no leader for days
-		failure = fmt.Sprintf("after %s, %s", fsm.FormatDuration(time.Duration(r.DeadlineMS)*time.Millisecond), cmp.Or(waiting, "it was still "+string(r.Phase)))
+		failure = fmt.Sprintf("after %s, %s", appspec.FormatDuration(time.Duration(r.DeadlineMS)*time.Millisecond), cmp.Or(waiting, "it was still "+string(r.Phase)))
 	}
 	switch {
 	case failure != "":
@@ -101,7 +102,7 @@ func rebootObstacle(v *fsm.State, seen RebootObservation, now int64) string {
 		obstacle := cmp.Or(unfinishedWork(v, n.ID), unmovedRow(v, n.ID, now),
 			firstNew(missingContainers(v)), firstNew(rebootRisks(v, seen, n.ID)), firstNew(impairments))
 		if obstacle == "" && now < r.Since+r.TrafficDelayMS {
-			return fmt.Sprintf("DNS and load balancers get %s to stop sending it clients", fsm.FormatDuration(time.Duration(r.TrafficDelayMS)*time.Millisecond))
+			return fmt.Sprintf("DNS and load balancers get %s to stop sending it clients", appspec.FormatDuration(time.Duration(r.TrafficDelayMS)*time.Millisecond))
 		}
 		return obstacle
 	case fsm.RebootStopping:

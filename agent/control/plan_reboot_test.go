@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const testRebootDeadline = 10 * time.Minute
@@ -29,7 +30,7 @@ func withReboots(m *volumeModel, others func()) *rebootModel {
 	return &rebootModel{m, others, map[string]int{}, 30 * time.Second, map[string]int64{}, map[string]string{}}
 }
 
-func newRebootModel(t rapid.TB, specs ...fsm.Spec) *rebootModel {
+func newRebootModel(t rapid.TB, specs ...appspec.Spec) *rebootModel {
 	m := newVolumeModel(t, false, specs...)
 	m.runUntil("the services run", m.settled)
 	return withReboots(m, m.step)
@@ -92,7 +93,7 @@ func (m *rebootModel) wantBoots(a, b, c int) {
 func TestRebootMovesContainersAndKeepsVolumes(t *testing.T) {
 	everywhere := dataSpec("everywhere", "", 3)
 	everywhere.Scale.PerNode = 1
-	m := newRebootModel(t, dataSpec("db", fsm.ScopeCluster, 1, "db"), everywhere, dataSpec("files", "", 3, "files"), dataSpec("web", "", 3))
+	m := newRebootModel(t, dataSpec("db", appspec.ScopeCluster, 1, "db"), everywhere, dataSpec("files", "", 3, "files"), dataSpec("web", "", 3))
 	files := m.s.Rows("files")
 	m.others = func() {
 		m.step()
@@ -121,7 +122,7 @@ func TestRebootStopsAtTheFirstProblem(t *testing.T) {
 		"after 10m, engine is down": func(m *rebootModel) { m.impairments["engine@a"] = "engine is down" },
 		"db has 0 of 1 containers":  func(m *rebootModel) { m.lagging = func() bool { return true } },
 	} {
-		m := newRebootModel(t, dataSpec("db", fsm.ScopeCluster, 1, "db"))
+		m := newRebootModel(t, dataSpec("db", appspec.ScopeCluster, 1, "db"))
 		m.impairments["disk@b"] = "an old problem"
 		m.begin("a", "b", "c")
 		m.reach(fsm.RebootRecovering, "")
@@ -132,7 +133,7 @@ func TestRebootStopsAtTheFirstProblem(t *testing.T) {
 }
 
 func TestRebootNeedsAnotherBootID(t *testing.T) {
-	m := newRebootModel(t, dataSpec("db", fsm.ScopeCluster, 1, "db"))
+	m := newRebootModel(t, dataSpec("db", appspec.ScopeCluster, 1, "db"))
 	m.bootTime = 0
 	m.begin("a", "b")
 	m.reach(fsm.RebootStopped, "it has not reported a new boot")
@@ -187,8 +188,8 @@ func TestRebootGoesOnIfItsDrainRevealsAHungEngine(t *testing.T) {
 
 func TestRebootAndJobsWaitForEachOther(t *testing.T) {
 	for _, service := range []int{0, 1} { // on the node, and on another one
-		specs := []fsm.Spec{dataSpec("db", fsm.ScopeCluster, 1, "db"), dataSpec("web", "", 1)}
-		specs[service].Jobs = map[string]fsm.Job{"report": {Schedule: "* * * * *", Command: []string{"report"}}}
+		specs := []appspec.Spec{dataSpec("db", appspec.ScopeCluster, 1, "db"), dataSpec("web", "", 1)}
+		specs[service].Jobs = map[string]appspec.Job{"report": {Schedule: "* * * * *", Command: []string{"report"}}}
 		name, m := specs[service].Name, newRebootModel(t, specs...)
 		activeRun := func() (fsm.JobRun, bool) {
 			sv, _ := m.s.Service(name)
@@ -240,9 +241,9 @@ func TestRebootHoldsAutomaticRestoresUntilItsDeadline(t *testing.T) {
 
 // Whatever happens meanwhile, a reboot ends, leaves no node out of use and no row paused, and loses no write.
 func TestEveryRebootEnds(t *testing.T) {
-	migrating := dataSpec("db", fsm.ScopeCluster, 1, "db")
+	migrating := dataSpec("db", appspec.ScopeCluster, 1, "db")
 	migrating.Before = []string{"migrate"}
-	specs := []fsm.Spec{migrating, dataSpec("web", fsm.ScopeNode, 2, "cache"), dataSpec("etcd", fsm.ScopeReplica, 3, "etcd")}
+	specs := []appspec.Spec{migrating, dataSpec("web", appspec.ScopeNode, 2, "cache"), dataSpec("etcd", appspec.ScopeReplica, 3, "etcd")}
 	rapid.Check(t, func(t *rapid.T) {
 		m := newRebootModel(t, specs...)
 		m.bootTime = 5 * time.Second
@@ -306,7 +307,7 @@ func TestRebootDoesNotContinueAfterALongOutage(t *testing.T) {
 }
 
 func TestFirstMigrationWaitsForTheReboot(t *testing.T) {
-	m, web := newRebootModel(t, dataSpec("db", fsm.ScopeCluster, 1, "db")), dataSpec("web", "", 1)
+	m, web := newRebootModel(t, dataSpec("db", appspec.ScopeCluster, 1, "db")), dataSpec("web", "", 1)
 	m.begin("a")
 	web.Before = []string{"migrate"}
 	m.tryApply(fsm.PutService{Spec: web})
@@ -319,9 +320,9 @@ func TestFirstMigrationWaitsForTheReboot(t *testing.T) {
 }
 
 func TestRebootStopsDependentsFirst(t *testing.T) {
-	web := dataSpec("web", fsm.ScopeCluster, 1, "db")
-	web.DependsOn = map[string]string{"db": fsm.ConditionStarted}
-	m := newRebootModel(t, dataSpec("db", fsm.ScopeCluster, 1, "db"), web)
+	web := dataSpec("web", appspec.ScopeCluster, 1, "db")
+	web.DependsOn = map[string]string{"db": appspec.ConditionStarted}
+	m := newRebootModel(t, dataSpec("db", appspec.ScopeCluster, 1, "db"), web)
 	m.others = func() {
 		if m.step(); m.s.Rows("db")[0].Paused && m.s.Rows("web")[0].Observed != fsm.Stopped {
 			t.Fatalf("db stops before web has\n%s", m.dump())

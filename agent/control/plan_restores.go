@@ -11,6 +11,7 @@ import (
 
 	"orch/agent/lib/backoff"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const (
@@ -80,7 +81,7 @@ func planRestores(v *fsm.State, now int64, watched func(lostOwner) time.Duration
 
 		isFirstOfGroup := a.command.Volumes[0].Key == r.Key
 		if isFirstOfGroup && now >= a.due && watched(a.owner) >= a.delay {
-			plan = append(plan, Action{a.command, fmt.Sprintf("node %s has been lost for %s", r.Node, fsm.FormatDuration(a.delay))})
+			plan = append(plan, Action{a.command, fmt.Sprintf("node %s has been lost for %s", r.Node, appspec.FormatDuration(a.delay))})
 		}
 	}
 
@@ -163,10 +164,10 @@ func restoreAbortReason(v *fsm.State, r fsm.VolumeRestore, now int64) string {
 	case !frozen || now-lastProgress < finalStallTimeout.Milliseconds():
 		return ""
 	case v.RestoreIdle(r):
-		return fmt.Sprintf("node %s has not switched to the new data within %s", r.Node, fsm.FormatDuration(finalStallTimeout))
+		return fmt.Sprintf("node %s has not switched to the new data within %s", r.Node, appspec.FormatDuration(finalStallTimeout))
 	}
 
-	return fmt.Sprintf("its containers have not stopped within %s after their grace period", fsm.FormatDuration(finalStallTimeout))
+	return fmt.Sprintf("its containers have not stopped within %s after their grace period", appspec.FormatDuration(finalStallTimeout))
 }
 
 // restoreObstacle returns why the containers of a restore cannot be stopped yet, or "".
@@ -231,13 +232,13 @@ func (a automaticRestore) pending(v *fsm.State, r fsm.VolumeRecord, now int64) P
 	}
 	from, _ := v.StandbyOf(r.Key)
 	reason := fmt.Sprintf("unless node %s comes back first; the standby copy is %s old",
-		r.Node, fsm.FormatDuration(from.Age(now)))
+		r.Node, appspec.FormatDuration(from.Age(now)))
 	p := pendingVolume("restore", r.Key, " on "+a.command.Node, reason, max(0, a.due-now))
 	if last, _ := v.LastRestore(r.Key); last.Phase == fsm.RestoreFailed && last.Since >= a.owner.loss.Since {
 		p.Reason += "; the last attempt failed: " + last.Reason
 	}
 	if p.DueMS == 0 {
-		p.Reason += fmt.Sprintf("; the current leader must itself have seen the node down for %s", fsm.FormatDuration(a.delay))
+		p.Reason += fmt.Sprintf("; the current leader must itself have seen the node down for %s", appspec.FormatDuration(a.delay))
 	}
 	return p
 }

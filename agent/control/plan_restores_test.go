@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const testRestoreAfter = time.Minute
@@ -20,10 +21,10 @@ type restoreModel struct {
 }
 
 func newRestoreModel(t *testing.T) *restoreModel {
-	spec := dataSpec("db", fsm.ScopeCluster, 1, "data", "logs")
+	spec := dataSpec("db", appspec.ScopeCluster, 1, "data", "logs")
 	for i := range spec.Volumes {
 		v := &spec.Volumes[i]
-		v.IfLost, v.RestoreAfter, v.Backup = fsm.IfLostRestore, fsm.Duration(testRestoreAfter), &fsm.Backup{}
+		v.IfLost, v.RestoreAfter, v.Backup = appspec.IfLostRestore, appspec.Duration(testRestoreAfter), &appspec.Backup{}
 	}
 	m := &restoreModel{volumeModel: newVolumeModel(t, false, spec), owner: "a", standby: "c", clock: time.Unix(1, 0)}
 	m.runUntil("db runs", m.settled)
@@ -50,7 +51,7 @@ func (m *restoreModel) confirm() {
 	report := fsm.ReportVolumes{Node: m.owner, Seen: m.s.Applied}
 	for _, r := range m.s.Volumes {
 		report.Directories = append(report.Directories, fsm.FoundDirectory{Key: r.Key, Epoch: r.Epoch})
-		m.must(fsm.ConfirmLease{Key: r.Key, Node: r.Node, Epoch: r.Epoch, Delay: fsm.Duration(testRestoreAfter)})
+		m.must(fsm.ConfirmLease{Key: r.Key, Node: r.Node, Epoch: r.Epoch, Delay: appspec.Duration(testRestoreAfter)})
 	}
 	m.must(report)
 }

@@ -9,6 +9,7 @@ import (
 
 	"orch/agent/control/health"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // crashLoopRestarts is the number of restarts of briefly healthy rows that marks their build as
@@ -149,13 +150,14 @@ func trustsStandIn(v *fsm.State, sv fsm.Service, now int64) bool {
 
 // needsSecondWait reports whether each updated row must be steady itself: its health says little,
 // the user has asked for caution, or it has data of its own.
-func needsSecondWait(s fsm.Spec) bool {
+func needsSecondWait(s appspec.Spec) bool {
 	check := s.HealthType()
 	// Only the nodes know whether the image has a HEALTHCHECK, or the program of an optional command.
-	if check == fsm.HealthImage || health.HasOptionalCommand(s) {
-		check = cmp.Or(s.Health.Fallback, fsm.HealthNone)
+	if check == appspec.HealthImage || health.HasOptionalCommand(s) {
+		check = cmp.Or(s.Health.Fallback, appspec.HealthNone)
 	}
-	return check == fsm.HealthNone || s.Rollout.Steady != 0 || s.Rollout.MaxErrors != "" || s.HasScope(fsm.ScopeReplica)
+	return check == appspec.HealthNone || s.Rollout.Steady != 0 || s.Rollout.MaxErrors != "" ||
+		s.HasScope(appspec.ScopeReplica)
 }
 
 // rollbackTarget returns the revision to roll back to: the newest good one, or else one that was
@@ -201,7 +203,7 @@ func rolloutFailure(v *fsm.State, sv fsm.Service, now int64) (reason string, bad
 		case row.Build != newest.Build || row.Desired != fsm.Running || n.Status != fsm.NodeAlive:
 		case !row.Status && !row.Proven && now-max(row.Began, newest.At) >= within.Milliseconds():
 			return withRowReason(v, fmt.Sprintf("%s/%d on %s was not healthy within %s: ",
-				row.Service, row.Number, row.Node, fsm.FormatDuration(within)), row), true
+				row.Service, row.Number, row.Node, appspec.FormatDuration(within)), row), true
 		case failedCheckReason(sv, row, now) != "":
 			return failedCheckReason(sv, row, now), true
 		case keepsExitingAtStart(sv.Spec, row, now):
@@ -225,8 +227,8 @@ func rolloutFailure(v *fsm.State, sv fsm.Service, now int64) (reason string, bad
 
 // keepsExitingAtStart reports whether a row that has never been healthy is in a crash loop. A long
 // health.start_timeout is meant for a slow start, so a container that is running now is left alone.
-func keepsExitingAtStart(spec fsm.Spec, row fsm.Container, now int64) bool {
-	allowsSlowStart := spec.DefaultsLevel >= fsm.ComposeLevel &&
+func keepsExitingAtStart(spec appspec.Spec, row fsm.Container, now int64) bool {
+	allowsSlowStart := spec.DefaultsLevel >= appspec.ComposeLevel &&
 		time.Duration(spec.Health.StartTimeout) > crashLoopLimit
 	keepsExiting := row.Observed == fsm.Stopped && row.Failures >= crashLoopRestarts
 	return allowsSlowStart && !row.Proven && keepsExiting && now-row.Began >= crashLoopLimit.Milliseconds()

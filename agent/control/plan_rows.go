@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // planRolloutAndRows places, replaces and drains rows until each service has the desired number of rows,
@@ -85,7 +86,7 @@ func (s replicaSet) planPlacements(p *scheduler) (plan []Action, unplaced fsm.Co
 		if !ok && unplaced.Reason == "" {
 			unplaced = fsm.Container{Number: number, Reason: p.placementObstacle(s.service, number)}
 		}
-		if !ok && s.service.Spec.HasScope(fsm.ScopeReplica) {
+		if !ok && s.service.Spec.HasScope(appspec.ScopeReplica) {
 			continue // the other replicas have other volumes
 		}
 		if !ok {
@@ -101,7 +102,7 @@ func (s replicaSet) planPlacements(p *scheduler) (plan []Action, unplaced fsm.Co
 
 // dataLeftBehindSuffix returns a note, for appending to a reason, if a row leaves data behind when
 // it moves to another node.
-func dataLeftBehindSuffix(v *fsm.State, s fsm.Spec, node string) string {
+func dataLeftBehindSuffix(v *fsm.State, s appspec.Spec, node string) string {
 	if !hasUnscoped(v, s) {
 		return ""
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // scaleDelay is how long after the end of a second its scaling decision is made, so that the
@@ -81,10 +82,10 @@ func decideReplicas(sv fsm.Service, now int64) fsm.Decision {
 
 		peakNote := ""
 		if metric.desiredReplicas(sc, now) != desired {
-			peakNote = fmt.Sprintf("; peak of %s in the last %s", metric.format(peak), fsm.FormatDuration(time.Duration(sc.Cooldown)))
+			peakNote = fmt.Sprintf("; peak of %s in the last %s", metric.format(peak), appspec.FormatDuration(time.Duration(sc.Cooldown)))
 		}
 		d.Reason = fmt.Sprintf("%s in %s%s, %s per container",
-			metric.formatWithUnit(now), fsm.FormatDuration(time.Duration(sc.Window)), peakNote, metric.target)
+			metric.formatWithUnit(now), appspec.FormatDuration(time.Duration(sc.Window)), peakNote, metric.target)
 	}
 
 	if sc.Min == sc.Max {

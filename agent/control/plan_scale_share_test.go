@@ -4,11 +4,12 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestAutoscalingStopsAtTheShareOfAProjectWithAScopedUser(t *testing.T) {
 	const now = 1_000_000
-	spec := fsm.Spec{Name: "web", Project: "stage", Scale: fsm.Scale{Min: 1, Max: 500}}.WithDefaults()
+	spec := appspec.Spec{Name: "web", Project: "stage", Scale: appspec.Scale{Min: 1, Max: 500}}.WithDefaults()
 	busy := fsm.Service{Name: "web", Spec: spec, Buckets: []fsm.Bucket{{Second: now/1000 - 1, Count: 1e6}}}
 	for scope, want := range map[fsm.UserScope]int{"stage": 250, "previews:stage": 500, "": 500} {
 		v := &fsm.State{Services: []fsm.Service{busy}, Trust: fsm.Trust{People: []fsm.User{{Name: "ci",

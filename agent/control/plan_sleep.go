@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // maxRolloutAwake is how long a rollout that gets nowhere keeps a preview awake.
@@ -84,7 +85,7 @@ func planSleep(v *fsm.State, now int64) (plan []Action) {
 			continue
 		}
 		if limit := v.PreviewSettingsOf(p.Project).IdleLimit(); p.idleTime(now) >= limit && !p.isBeingApplied(v, now) && !p.isBusy(v, now) {
-			plan = append(plan, p.sleep("not used for "+fsm.FormatDuration(limit)))
+			plan = append(plan, p.sleep("not used for "+appspec.FormatDuration(limit)))
 		}
 	}
 

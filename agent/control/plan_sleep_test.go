@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // previewCluster runs the plans for rows and sleep on nodes whose containers start and stop at once.
@@ -33,9 +34,9 @@ func (c *previewCluster) do(command fsm.Command) {
 	}
 }
 
-func previewSpec(project, name string, memoryMiB int64) fsm.Spec {
-	return fsm.Spec{Name: project + "-" + name, Project: project, Image: "app", Private: true, Scale: fsm.Scale{Min: 1, Max: 1},
-		Separated: fsm.Separated{Services: map[string]string{name: project + "-" + name}}, Resources: fsm.Resources{MemoryMiB: memoryMiB}}.WithDefaults()
+func previewSpec(project, name string, memoryMiB int64) appspec.Spec {
+	return appspec.Spec{Name: project + "-" + name, Project: project, Image: "app", Private: true, Scale: appspec.Scale{Min: 1, Max: 1},
+		Separated: appspec.Separated{Services: map[string]string{name: project + "-" + name}}, Resources: appspec.Resources{MemoryMiB: memoryMiB}}.WithDefaults()
 }
 
 // up creates the preview shop-NAME with one service for each limit.
@@ -194,7 +195,7 @@ func TestPreviewWaitsForRoomOnTheNodeOfItsVolume(t *testing.T) {
 	c := newPreviewCluster(t, 4096, 2048)
 	c.up("a")
 	db := previewSpec("shop-a", "db", 1024)
-	db.Volumes = []fsm.Volume{{Name: "shop-a-data", Target: "/data", Scope: fsm.ScopeCluster}}
+	db.Volumes = []appspec.Volume{{Name: "shop-a-data", Target: "/data", Scope: appspec.ScopeCluster}}
 	db.Separated.Volumes = map[string]string{"data": "shop-a-data"}
 	c.do(fsm.PutService{Spec: db})
 	c.run(time.Minute)
@@ -269,7 +270,7 @@ func TestIdlePlansLookAtSleepersOnlyNowAndThen(t *testing.T) {
 func TestPreviewWithoutLimitsFitsOnASmallMachine(t *testing.T) {
 	c := newPreviewCluster(t, 1900)
 	c.do(fsm.PutService{Spec: previewSpec("prod", "web", 512)})
-	c.up("a", fsm.Unlimited, fsm.Unlimited, fsm.Unlimited, fsm.Unlimited)
+	c.up("a", appspec.Unlimited, appspec.Unlimited, appspec.Unlimited, appspec.Unlimited)
 	c.run(time.Minute)
 	c.wantRunning("prod-web", "a-s0", "a-s1", "a-s2", "a-s3")
 }

@@ -8,6 +8,7 @@ import (
 
 	"orch/agent/lib/backoff"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const (
@@ -82,9 +83,9 @@ func isStandbyUnwanted(v *fsm.State, b fsm.BackupRecord, now int64) bool {
 		return false
 	}
 
-	name, _, _ := fsm.ParseVolumeKey(b.Key)
+	name, _, _ := appspec.ParseVolumeKey(b.Key)
 	if _, _, declared := v.BackupOwner(b.Key); declared { // a dump has replaced copies of the replicas, or the reverse
-		successor, _ := v.BackupRecord(v.BackupKey(fsm.VolumeKey(name, 1)))
+		successor, _ := v.BackupRecord(v.BackupKey(appspec.VolumeKey(name, 1)))
 		return successor.Standby.ID > b.Standby.ID
 	}
 
@@ -142,7 +143,7 @@ func canBeginStandby(v *fsm.State, key string, forCheckpoint bool) bool {
 // restart the timers that decide a rolling update. It waits no longer than those timers run.
 func awaitsRollout(v *fsm.State, key string, now int64) bool {
 	group, method := v.StandbyGroup(key)
-	if b, _ := v.BackupRecord(key); b.Requested || method != fsm.QuiesceStop {
+	if b, _ := v.BackupRecord(key); b.Requested || method != appspec.QuiesceStop {
 		return false
 	}
 	for _, member := range group {
@@ -159,7 +160,7 @@ func awaitsRollout(v *fsm.State, key string, now int64) bool {
 	return false
 }
 
-func specOf(v *fsm.State, row fsm.Container) fsm.Spec {
+func specOf(v *fsm.State, row fsm.Container) appspec.Spec {
 	sv, _ := v.Service(row.Service)
 	return sv.SpecOf(row)
 }
@@ -178,7 +179,7 @@ func standbyDueAt(v *fsm.State, key, to string) int64 {
 	_, volume, _ := v.BackupOwner(key)
 	every, last := volume.Backup.Interval(), b.Standby
 	targetLacksCopy := last.Node != to || last.Missing
-	methodChanged := last.Dump != (volume.Backup.Method() == fsm.StandbyDump)
+	methodChanged := last.Dump != (volume.Backup.Method() == appspec.StandbyDump)
 	epochChanged := !last.Dump && last.Epoch != r.Epoch
 
 	switch {
@@ -215,7 +216,7 @@ func advanceStandby(v *fsm.State, run fsm.StandbyRun, now int64) []Action {
 
 // rowsStoppedByCopy returns the rows that the freeze of a copy stops. Only quiesce: stop has any.
 func rowsStoppedByCopy(v *fsm.State, run fsm.StandbyRun) (rows []fsm.Container) {
-	if run.Method != fsm.QuiesceStop {
+	if run.Method != appspec.QuiesceStop {
 		return nil
 	}
 	for _, b := range v.StandbyRunOf(run.ID) {
@@ -237,13 +238,13 @@ func standbyAbortReason(v *fsm.State, run fsm.StandbyRun, now int64) string {
 
 	switch {
 	case run.Phase == fsm.StandbyFrozen && now >= run.Deadline+confirmMargin.Milliseconds():
-		return fmt.Sprintf("the last round did not finish within %s", fsm.FormatDuration((time.Duration(run.Deadline-run.At) * time.Millisecond).Round(time.Second)))
+		return fmt.Sprintf("the last round did not finish within %s", appspec.FormatDuration((time.Duration(run.Deadline-run.At) * time.Millisecond).Round(time.Second)))
 	case run.Phase == fsm.StandbyFrozen || now-run.Since < copyStallTimeout.Milliseconds():
 		return ""
 	case run.Phase == fsm.StandbyCopied && standbyFreezeObstacle(v, run) != "":
-		return fmt.Sprintf("waited for %s: %s", fsm.FormatDuration(copyStallTimeout), standbyFreezeObstacle(v, run))
+		return fmt.Sprintf("waited for %s: %s", appspec.FormatDuration(copyStallTimeout), standbyFreezeObstacle(v, run))
 	}
-	return fmt.Sprintf("node %s has reported no progress for %s", run.To, fsm.FormatDuration(copyStallTimeout))
+	return fmt.Sprintf("node %s has reported no progress for %s", run.To, appspec.FormatDuration(copyStallTimeout))
 }
 
 // standbyFreezeObstacle returns why the containers of a copy cannot be frozen yet, or "".
@@ -254,7 +255,7 @@ func standbyFreezeObstacle(v *fsm.State, run fsm.StandbyRun) string {
 	if key := startingDump(v, run); key != "" {
 		return fmt.Sprintf("the dump of volume %s is starting", key)
 	}
-	if run.Method != fsm.QuiesceStop {
+	if run.Method != appspec.QuiesceStop {
 		return ""
 	}
 
@@ -281,7 +282,7 @@ func standbyFreezeObstacle(v *fsm.State, run fsm.StandbyRun) string {
 
 // freezeLimit returns how long the freeze of a copy may take, including the stop of its containers.
 func freezeLimit(v *fsm.State, run fsm.StandbyRun) time.Duration {
-	if run.Method != fsm.QuiesceStop {
+	if run.Method != appspec.QuiesceStop {
 		return maxPause
 	}
 	var stop time.Duration

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // planPreviewCopies starts the copy that a preview has waited for longest. A node sends one at a time,
@@ -68,7 +69,7 @@ func pausesDump(v *fsm.State, run fsm.StandbyRun, key string) bool {
 		return false
 	}
 	sv, volume, ok := v.BackupOwner(key)
-	return ok && volume.Backup.Method() == fsm.StandbyDump && slices.ContainsFunc(v.StandbyRunOf(run.ID), func(b fsm.BackupRecord) bool {
+	return ok && volume.Backup.Method() == appspec.StandbyDump && slices.ContainsFunc(v.StandbyRunOf(run.ID), func(b fsm.BackupRecord) bool {
 		return slices.ContainsFunc(v.VolumeRows(b.Run.Of), func(row fsm.Container) bool { return row.Service == sv.Name })
 	})
 }

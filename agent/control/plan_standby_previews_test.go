@@ -5,11 +5,12 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // newPreviewDataModel runs a project with the volumes x and y, and requests copies of them for each preview.
-func newPreviewDataModel(t *testing.T, backup *fsm.Backup, previews ...string) *standbyModel {
-	spec := dataSpec("db", fsm.ScopeCluster, 1, "x", "y")
+func newPreviewDataModel(t *testing.T, backup *appspec.Backup, previews ...string) *standbyModel {
+	spec := dataSpec("db", appspec.ScopeCluster, 1, "x", "y")
 	spec.Project, spec.Volumes[0].Backup = "shop", backup
 	m := newStandbyModel(t, spec)
 	shop, _ := m.s.Project("shop")
@@ -28,7 +29,7 @@ func newPreviewDataModel(t *testing.T, backup *fsm.Backup, previews ...string) *
 
 // The model fails if two copies are frozen at once.
 func TestPreviewsAreCopiedInTurnWithTheParentsBackup(t *testing.T) {
-	for name, backup := range map[string]*fsm.Backup{"none": nil, "pause": {}, "stop": {Quiesce: fsm.QuiesceStop}, "dump": {Dump: []string{"dump"}}} {
+	for name, backup := range map[string]*appspec.Backup{"none": nil, "pause": {}, "stop": {Quiesce: appspec.QuiesceStop}, "dump": {Dump: []string{"dump"}}} {
 		m := newPreviewDataModel(t, backup, "p", "q")
 		before := m.record("x").Standby.ID
 		m.tryApply(fsm.RequestStandby{Key: "x"})
@@ -50,7 +51,7 @@ func TestPreviewsAreCopiedInTurnWithTheParentsBackup(t *testing.T) {
 
 func TestPreviewCopyFailsWithItsNode(t *testing.T) {
 	for _, node := range []string{"a", "c"} {
-		m := newPreviewDataModel(t, &fsm.Backup{Quiesce: fsm.QuiesceStop}, "p", "q")
+		m := newPreviewDataModel(t, &appspec.Backup{Quiesce: appspec.QuiesceStop}, "p", "q")
 		m.stuckIn = fsm.StandbyFrozen
 		m.run(5 * time.Second)
 		m.setStatus(node, fsm.NodeDead)
@@ -67,7 +68,7 @@ func TestPreviewCopyFailsWithItsNode(t *testing.T) {
 }
 
 func TestPreviewCopyDoesNotPauseAStartingDump(t *testing.T) {
-	m := newPreviewDataModel(t, &fsm.Backup{Dump: []string{"dump"}}, "p")
+	m := newPreviewDataModel(t, &appspec.Backup{Dump: []string{"dump"}}, "p")
 	m.tryApply(fsm.BeginPreviewCopy{Key: "shop-p-x"})
 	copyID := m.s.Applied
 	m.tryApply(fsm.BeginStandby{Key: "x", Seen: m.s.Applied, To: "b"})
@@ -84,7 +85,7 @@ func TestPreviewCopyDoesNotPauseAStartingDump(t *testing.T) {
 }
 
 func TestPreviewsCannotKeepTheParentFrozen(t *testing.T) {
-	for _, backup := range []*fsm.Backup{nil, {Quiesce: fsm.QuiesceStop}} {
+	for _, backup := range []*appspec.Backup{nil, {Quiesce: appspec.QuiesceStop}} {
 		m := newPreviewDataModel(t, backup, "p", "q")
 		m.stuckIn = fsm.StandbyFrozen
 		m.run(20 * time.Second)

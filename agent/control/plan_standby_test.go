@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // standbyModel adds the leader's plan for standby copies to a volumeModel, and both sides of a copy.
@@ -16,7 +17,7 @@ type standbyModel struct {
 	begun   int
 }
 
-func backedUpSpec(scope string, containers int, backup fsm.Backup, volumes ...string) fsm.Spec {
+func backedUpSpec(scope string, containers int, backup appspec.Backup, volumes ...string) appspec.Spec {
 	spec := dataSpec("db", scope, containers, volumes...)
 	for i := range spec.Volumes {
 		spec.Volumes[i].Backup = &backup
@@ -40,7 +41,7 @@ func (m *standbyModel) run(d time.Duration) {
 			}
 			switch run := b.Run; {
 			case run.Phase == m.stuckIn || !m.isUp(run.To):
-			case run.Phase == fsm.StandbyCopying && run.Method != fsm.StandbyDump:
+			case run.Phase == fsm.StandbyCopying && run.Method != appspec.StandbyDump:
 				m.tryApply(fsm.ReportStandby{ID: run.ID, Node: run.To, Copied: true})
 			case run.Phase == fsm.StandbySyncing:
 				m.tryApply(fsm.FinishStandby{ID: run.ID, Node: run.To, Bytes: make([]int64, len(m.s.StandbyRunOf(run.ID)))})
@@ -79,14 +80,14 @@ func (m *standbyModel) wantCopyOn(when, key, node string) {
 	}
 }
 
-func newStandbyModel(t *testing.T, spec fsm.Spec) *standbyModel {
+func newStandbyModel(t *testing.T, spec appspec.Spec) *standbyModel {
 	m := &standbyModel{volumeModel: newVolumeModel(t, false, spec)}
 	m.run(time.Minute)
 	return m
 }
 
 func TestStandbyFollowsItsSchedule(t *testing.T) {
-	m := newStandbyModel(t, backedUpSpec(fsm.ScopeCluster, 1, fsm.Backup{Every: fsm.Duration(5 * time.Minute)}, "x", "y"))
+	m := newStandbyModel(t, backedUpSpec(appspec.ScopeCluster, 1, appspec.Backup{Every: appspec.Duration(5 * time.Minute)}, "x", "y"))
 	m.run(15 * time.Minute)
 	if x, y := m.record("x").Standby, m.record("y").Standby; m.begun != 4 || x.ID != y.ID || x.Node != "b" {
 		t.Errorf("%d copies, the last are %+v and %+v; want 4, of both volumes to b", m.begun, x, y)
@@ -98,7 +99,7 @@ func TestStandbyFollowsItsSchedule(t *testing.T) {
 }
 
 func TestStandbyNodeIsReplaced(t *testing.T) {
-	spec := backedUpSpec(fsm.ScopeCluster, 1, fsm.Backup{}, "x")
+	spec := backedUpSpec(appspec.ScopeCluster, 1, appspec.Backup{}, "x")
 	m := newStandbyModel(t, spec)
 	m.setStatus("b", fsm.NodeDead)
 	m.run(standbyNodePatience - time.Second)
@@ -118,7 +119,7 @@ func TestStandbyNodeIsReplaced(t *testing.T) {
 	m.wantCopyOn("b is the owner", "x", "a")
 
 	m.setStatus("b", fsm.NodeDead)
-	m.tryApply(fsm.PutService{Spec: dataSpec("db", fsm.ScopeCluster, 1, "x")})
+	m.tryApply(fsm.PutService{Spec: dataSpec("db", appspec.ScopeCluster, 1, "x")})
 	m.run(time.Minute)
 	m.wantCopyOn("no backup, but the owner is down", "x", "a")
 	m.setStatus("b", fsm.NodeAlive)
@@ -127,7 +128,7 @@ func TestStandbyNodeIsReplaced(t *testing.T) {
 }
 
 func TestStandbyUsesItsOwnDiskOnlyWithoutAnotherLocation(t *testing.T) {
-	m := newStandbyModel(t, backedUpSpec(fsm.ScopeCluster, 1, fsm.Backup{}, "x"))
+	m := newStandbyModel(t, backedUpSpec(appspec.ScopeCluster, 1, appspec.Backup{}, "x"))
 	m.setStatus("b", fsm.NodeDead)
 	m.setStatus("c", fsm.NodeDead)
 	m.run(10 * time.Minute)
@@ -139,7 +140,7 @@ func TestStandbyUsesItsOwnDiskOnlyWithoutAnotherLocation(t *testing.T) {
 }
 
 func TestStopForStandbyEndsAtItsDeadline(t *testing.T) {
-	m := newStandbyModel(t, backedUpSpec(fsm.ScopeCluster, 1, fsm.Backup{Quiesce: fsm.QuiesceStop}, "x"))
+	m := newStandbyModel(t, backedUpSpec(appspec.ScopeCluster, 1, appspec.Backup{Quiesce: appspec.QuiesceStop}, "x"))
 	good := m.record("x").Standby
 	m.stuckIn = fsm.StandbyFrozen
 	m.tryApply(fsm.RequestStandby{Key: "x"})
@@ -159,15 +160,15 @@ func TestStopForStandbyEndsAtItsDeadline(t *testing.T) {
 }
 
 func TestReplicasAreCopiedOneByOneOrDumpedOnce(t *testing.T) {
-	for _, backup := range []fsm.Backup{{}, {Quiesce: fsm.QuiesceStop}} {
-		m := newStandbyModel(t, backedUpSpec(fsm.ScopeReplica, 3, backup, "x"))
+	for _, backup := range []appspec.Backup{{}, {Quiesce: appspec.QuiesceStop}} {
+		m := newStandbyModel(t, backedUpSpec(appspec.ScopeReplica, 3, backup, "x"))
 		for _, r := range m.s.Volumes {
 			if c := m.record(r.Key).Standby; c.ID == 0 || c.Node == r.Node {
 				t.Errorf("quiesce %q: copy of %s on %s = %+v, want one on another node", backup.Quiesce, r.Key, r.Node, c)
 			}
 		}
 	}
-	m := newStandbyModel(t, backedUpSpec(fsm.ScopeReplica, 3, fsm.Backup{Dump: []string{"dump"}}, "x"))
+	m := newStandbyModel(t, backedUpSpec(appspec.ScopeReplica, 3, appspec.Backup{Dump: []string{"dump"}}, "x"))
 	if m.begun != 1 || !m.record("x").Standby.Dump {
 		t.Errorf("%d copies, records = %+v; want one dump", m.begun, m.s.Backups)
 	}
@@ -184,7 +185,7 @@ func TestPauseForStandbyIsNotAHang(t *testing.T) {
 		_, stop := c.startLeader("a")
 		defer stop()
 		spec := testSpec(1)
-		spec.Scale.Max, spec.Volumes = 1, []fsm.Volume{{Name: "x", Target: "/x", Scope: fsm.ScopeCluster, Backup: &fsm.Backup{}}}
+		spec.Scale.Max, spec.Volumes = 1, []appspec.Volume{{Name: "x", Target: "/x", Scope: appspec.ScopeCluster, Backup: &appspec.Backup{}}}
 		c.mustPropose(fsm.PutService{Spec: spec})
 		c.waitUntil(5*time.Second, "healthy", healthyRows(1))
 		r, _ := c.View().Volume("x")
@@ -213,7 +214,7 @@ func TestDamageStartsCopiesUntilItsSlotIsRewritten(t *testing.T) {
 		"the copy before it":       {slot: 1, wantAtOnce: 1},
 		"a copy that a user needs": {slot: 0, inRestore: true},
 	} {
-		m := newStandbyModel(t, backedUpSpec(fsm.ScopeCluster, 1, fsm.Backup{Every: fsm.Duration(5 * time.Minute)}, "x"))
+		m := newStandbyModel(t, backedUpSpec(appspec.ScopeCluster, 1, appspec.Backup{Every: appspec.Duration(5 * time.Minute)}, "x"))
 		report := fsm.ReportStandbyDamage{Key: "x", Node: "b", Slot: c.slot, Reason: "rot", InRestore: c.inRestore}
 		if !m.tryApply(report) {
 			t.Fatalf("%s: the report was refused", name)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // planTasks starts the before command of each revision that needs it as soon as some node has the
@@ -68,7 +69,7 @@ func superviseTask(v *fsm.State, sv fsm.Service, lost bool, now int64) []Action 
 		return []Action{{fsm.EndTask{Service: sv.Name, Build: task.Build, Attempt: task.Attempt, Node: task.Node,
 			Canceled: true, Reason: reason}, reason}}
 	case v.TaskWanted(sv) && limit > 0 && now-startedAt >= limit.Milliseconds():
-		reason := fmt.Sprintf("it did not finish within before_timeout (%s); see 'orchctl logs %s'", fsm.FormatDuration(limit), sv.Name)
+		reason := fmt.Sprintf("it did not finish within before_timeout (%s); see 'orchctl logs %s'", appspec.FormatDuration(limit), sv.Name)
 		return []Action{{fsm.TimeOutTask{Service: sv.Name, Build: task.Build, Attempt: task.Attempt, Reason: reason}, reason}}
 	}
 	return nil
@@ -106,8 +107,8 @@ func wouldAddWriter(v *fsm.State, sv fsm.Service) bool {
 	}
 	first, ok := v.Container(sv.Name, 1) // the command mounts the first replica's volumes
 	lacksFirstReplica := !ok || first.Desired != fsm.Running
-	for _, spec := range []fsm.Spec{sv.Spec, sv.TaskRevision().Spec} {
-		if _, single := v.SingleWriter(spec); single || (spec.HasScope(fsm.ScopeReplica) && lacksFirstReplica) {
+	for _, spec := range []appspec.Spec{sv.Spec, sv.TaskRevision().Spec} {
+		if _, single := v.SingleWriter(spec); single || (spec.HasScope(appspec.ScopeReplica) && lacksFirstReplica) {
 			return true
 		}
 	}

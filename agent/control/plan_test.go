@@ -9,6 +9,7 @@ import (
 
 	"orch/agent/control/health"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // randomState is a random cluster state that is built only from commands.
@@ -37,7 +38,7 @@ func newRandomState(t *rapid.T) *randomState {
 		_ = w.apply(fsm.PutNode{Node: fsm.Node{ID: id, Addr: id, APIAddr: "api-" + id, RaftAddr: "raft-" + id}})
 	}
 	for i := range rapid.IntRange(1, 2).Draw(t, "services") {
-		s := fsm.Spec{Name: fmt.Sprint("s", i), Image: "x", PortBase: 8000 + 990*i}.WithDefaults()
+		s := appspec.Spec{Name: fmt.Sprint("s", i), Image: "x", PortBase: 8000 + 990*i}.WithDefaults()
 		s.Health.Failures = rapid.IntRange(1, 2).Draw(t, "failures")
 		if w.s.AtLevel() >= 8 {
 			s.Nodes = rapid.SampledFrom([]map[string]string{nil, nil, {"disk": "ssd"}}).Draw(t, "nodes")
@@ -386,7 +387,7 @@ func passIf(passes bool) health.Verdict {
 }
 
 func TestStartFailureReasonNamesSpecKey(t *testing.T) {
-	s := fsm.Spec{Name: "web", Image: "nginx"}.WithDefaults()
+	s := appspec.Spec{Name: "web", Image: "nginx"}.WithDefaults()
 	row := fsm.Container{Reason: fsm.ReasonExposedPort + "80"}
 	for want, o := range map[string]health.History{
 		"GET /api/v1/_health returned 404; is health.path correct?":                                      {Reason: "GET /api/v1/_health returned 404", Verdict: health.Failed},
@@ -396,7 +397,7 @@ func TestStartFailureReasonNamesSpecKey(t *testing.T) {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
-	s.Protocol = fsm.HTTP2
+	s.Protocol = appspec.HTTP2
 	if got := startFailureReason(fsm.Container{}, s, health.History{Reason: "refused"}); got != "gRPC health check: refused; does it listen on container_port 8000, and serve HTTP/2 there without TLS?" {
 		t.Error(got)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"orch/agent/lib/backoff"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const (
@@ -65,7 +66,7 @@ func abandonedVerification(v *fsm.State, sv fsm.Service, r fsm.BackupRecord, now
 	case !member || isDown(n.Status):
 		end.Canceled, end.Reason = true, fmt.Sprintf("node %s is down", run.Node)
 	case now-run.Began >= (fsm.VerifyTimeout + verifyReportMargin).Milliseconds():
-		end.Reason = fmt.Sprintf("node %s reported no result within %s", run.Node, fsm.FormatDuration(fsm.VerifyTimeout))
+		end.Reason = fmt.Sprintf("node %s reported no result within %s", run.Node, appspec.FormatDuration(fsm.VerifyTimeout))
 	}
 	return end, end.Reason != ""
 }

@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // verifyModel has the volumes a and b of two services, each with a standby copy and a backup.
@@ -18,9 +19,9 @@ type verifyModel struct {
 	ended map[string]int // runs with a result, by key
 }
 
-func verifiedSpec(name string, verify ...string) fsm.Spec {
-	spec := dataSpec("service-"+name, fsm.ScopeCluster, 1, name)
-	spec.Volumes[0].Backup = &fsm.Backup{Verify: verify}
+func verifiedSpec(name string, verify ...string) appspec.Spec {
+	spec := dataSpec("service-"+name, appspec.ScopeCluster, 1, name)
+	spec.Volumes[0].Backup = &appspec.Backup{Verify: verify}
 	return spec
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"orch/agent/control/probe"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func (h *healthChecker) pageTarget(ctx context.Context, v *fsm.State, row fsm.Container) probe.PageTarget {
@@ -28,7 +29,7 @@ func (h *healthChecker) pageTarget(ctx context.Context, v *fsm.State, row fsm.Co
 }
 
 // statedHost returns a name that a spec says its containers accept, or "".
-func statedHost(s fsm.Spec) string {
+func statedHost(s appspec.Spec) string {
 	if s.Health.Host != "" {
 		return s.Health.Host
 	}
@@ -43,7 +44,7 @@ func statedHost(s fsm.Spec) string {
 }
 
 func hasCertificate(v *fsm.State, host string) bool {
-	name, _, _ := strings.Cut(fsm.NormalHost(host), ":")
+	name, _, _ := strings.Cut(appspec.NormalHost(host), ":")
 	return slices.ContainsFunc(v.Certificates, func(c fsm.Certificate) bool {
 		return len(c.Pair.Chain) > 0 && c.Covers(name)
 	})

@@ -12,6 +12,7 @@ import (
 
 	"orch/agent/control/probe"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // visit makes the nodes report that the service has responded to a visitor.
@@ -117,7 +118,7 @@ func TestProbesLookLikeVisitors(t *testing.T) {
 			v := &fsm.State{
 				Nodes:        []fsm.Node{{ID: "a"}},
 				Certificates: []fsm.Certificate{{Names: []string{"secure.example"}, Pair: fsm.KeyPair{Chain: []byte{1}}}},
-				Services:     []fsm.Service{{Name: "acts", Spec: fsm.Spec{Hosts: tt.hosts, Health: fsm.Health{Host: tt.healthHost}}}},
+				Services:     []fsm.Service{{Name: "acts", Spec: appspec.Spec{Hosts: tt.hosts, Health: appspec.Health{Host: tt.healthHost}}}},
 			}
 
 			withOneNode(t, func(c *fakeCluster) {

@@ -5,6 +5,7 @@ import (
 
 	"orch/agent/control/health"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // slowProbeInterval is the longest time between the checks of a container that starts, or serves while unhealthy.
@@ -73,7 +74,7 @@ func (h *healthChecker) scheduleNextProbe(w *rowWatch, sv fsm.Service, now time.
 
 // startProbeDelay returns the least time between the checks of a starting container. It grows with its age,
 // so that a start is noticed at most a small part of its duration late.
-func startProbeDelay(s fsm.Spec, o health.History, age, interval time.Duration) time.Duration {
+func startProbeDelay(s appspec.Spec, o health.History, age, interval time.Duration) time.Duration {
 	if checksOnOwner(s) { // a command competes with the start for the CPU
 		return min(max(fastCommandInterval, age/20), slowProbeInterval)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -28,16 +29,16 @@ func TestProbeReasonsHaveNoSecretsOrEscapes(t *testing.T) {
 		fmt.Fprint(c, "denied: hünter2 horse\r\n\r\n")
 		io.Copy(io.Discard, c)
 	})
-	secrets := fsm.Spec{SecretEnv: map[string]string{"PASSWORD": "hünter2 horse"}}
+	secrets := appspec.Spec{SecretEnv: map[string]string{"PASSWORD": "hünter2 horse"}}
 	v := &fsm.State{}
 	v.Services = []fsm.Service{{Name: "shop", Revisions: []fsm.Revision{{Spec: secrets}}}}
 	for _, tc := range []struct {
 		addr string
-		spec fsm.Spec
+		spec appspec.Spec
 		want string
 	}{
-		{grpc.Listener.Addr().String(), fsm.Spec{Protocol: fsm.HTTP2}, "gRPC health check returned Unavailable: denied: (secret)"},
-		{notHTTP, fsm.Spec{Health: fsm.Health{Path: "/"}}, "malformed HTTP status code"},
+		{grpc.Listener.Addr().String(), appspec.Spec{Protocol: appspec.HTTP2}, "gRPC health check returned Unavailable: denied: (secret)"},
+		{notHTTP, appspec.Spec{Health: appspec.Health{Path: "/"}}, "malformed HTTP status code"},
 	} {
 		c := New(Config{DialAddr: func(*fsm.State, fsm.Container) string { return tc.addr }}, nil, nil, nil, nil, nil)
 		if err := c.probePort(t.Context(), v, fsm.Container{Service: "shop"}, tc.spec, time.Minute); err == nil || err.Error() != tc.want {

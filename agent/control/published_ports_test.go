@@ -8,13 +8,14 @@ import (
 	"pgregory.net/rapid"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // publisher returns a stopped service that publishes ports.
 func publisher(ports ...int) fsm.PutService {
-	spec := fsm.Spec{Name: "web", Image: "web:1", Private: true}.WithDefaults()
+	spec := appspec.Spec{Name: "web", Image: "web:1", Private: true}.WithDefaults()
 	for _, p := range ports {
-		spec.Ports = append(spec.Ports, fsm.PublishedPort{Public: p, Container: 80})
+		spec.Ports = append(spec.Ports, appspec.PublishedPort{Public: p, Container: 80})
 	}
 	return fsm.PutService{Spec: spec, Stopped: true}
 }
@@ -46,7 +47,7 @@ func TestRowsLeavePublishedPortsAcrossLeaders(t *testing.T) {
 
 func TestStopFirstRowLeavesPublishedPortWithoutStandIn(t *testing.T) {
 	withDeployedService(t, 1, nil, func(c *fakeCluster, _ func()) {
-		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:1", func(s *fsm.Spec) { s.Rollout.Order = fsm.StopFirst })})
+		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:1", func(s *appspec.Spec) { s.Rollout.Order = appspec.StopFirst })})
 		c.mustPropose(publisher(8000))
 		c.waitUntil(10*time.Second, "the port is free", withRowBounds(t, 0, 1, offPublishedPorts(1)))
 	})
@@ -54,7 +55,7 @@ func TestStopFirstRowLeavesPublishedPortWithoutStandIn(t *testing.T) {
 
 func TestRolloutLeavesOwnPublishedPort(t *testing.T) {
 	withDeployedService(t, 1, nil, func(c *fakeCluster, _ func()) {
-		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2", func(s *fsm.Spec) { s.Ports = publisher(8000, 8001).Spec.Ports })})
+		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2", func(s *appspec.Spec) { s.Ports = publisher(8000, 8001).Spec.Ports })})
 		c.waitUntil(10*time.Second, "the port is free", withRowBounds(t, 1, 2, offPublishedPorts(1)))
 		c.holdsFor(time.Minute, "it was replaced once", c.sameGenerations(map[int]uint64{1: 2}))
 	})
@@ -79,7 +80,7 @@ func TestStartingRowKeepsPublishedPortUntilItExits(t *testing.T) {
 
 func TestAllocatedPortsAreNeitherUsedNorPublished(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		port := rapid.OneOf(rapid.IntRange(firstPort, firstPort+5), rapid.IntRange(fsm.MaxPort-5, fsm.MaxPort))
+		port := rapid.OneOf(rapid.IntRange(firstPort, firstPort+5), rapid.IntRange(appspec.MaxPort-5, appspec.MaxPort))
 		taken := rapid.SliceOfNDistinct(port, 2, 8, rapid.ID).Draw(t, "ports")
 		v := &fsm.State{
 			Services:   []fsm.Service{{Name: "web", Spec: publisher(taken[2:]...).Spec}},
@@ -88,7 +89,7 @@ func TestAllocatedPortsAreNeitherUsedNorPublished(t *testing.T) {
 		sr, base := newScheduler(v), port.Draw(t, "base")
 		for range 10 {
 			got := sr.allocatePort(base)
-			if got < firstPort || got > fsm.MaxPort || slices.Contains(taken, got) {
+			if got < firstPort || got > appspec.MaxPort || slices.Contains(taken, got) {
 				t.Fatalf("allocated port %d, want one in the range other than %v", got, taken)
 			}
 			taken = append(taken, got)

@@ -10,6 +10,7 @@ import (
 	"orch/agent/control/health"
 	"orch/agent/control/probe"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // A health check may pass although visitors cannot be served: a command asks localhost, and gunicorn opens
@@ -21,25 +22,25 @@ const reachProbeWindow = time.Minute
 // wantedReach returns what a container of a revision should do before it gets requests.
 func wantedReach(r fsm.Revision) fsm.Reach {
 	s := r.Spec
-	if s.RunOnce || s.Ready != nil || s.HasScope(fsm.ScopeReplica) { // a standby may keep its port closed
+	if s.RunOnce || s.Ready != nil || s.HasScope(appspec.ScopeReplica) { // a standby may keep its port closed
 		return 0
 	}
-	if !s.Public() && len(s.Ports) == 0 && s.HealthType() != fsm.HealthTCP {
+	if !s.Public() && len(s.Ports) == 0 && s.HealthType() != appspec.HealthTCP {
 		return 0
 	}
 
-	if marksOf(r).GuessedCheck && s.Protocol != fsm.TCP {
+	if marksOf(r).GuessedCheck && s.Protocol != appspec.TCP {
 		return fsm.ReachHTTP
 	}
 	return fsm.ReachPort
 }
 
 // checkedReach returns what passing the health check of a spec shows.
-func checkedReach(s fsm.Spec) fsm.Reach {
+func checkedReach(s appspec.Spec) fsm.Reach {
 	switch {
-	case checksOnOwner(s), s.HealthType() == fsm.HealthNone:
+	case checksOnOwner(s), s.HealthType() == appspec.HealthNone:
 		return 0
-	case s.HealthType() == fsm.HealthTCP:
+	case s.HealthType() == appspec.HealthTCP:
 		return fsm.ReachPort
 	}
 	return fsm.ReachHTTP

@@ -10,16 +10,17 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // guessedWebSpec is what a Compose file without a healthcheck gives.
 func guessedWebSpec(image string) fsm.PutService {
 	s := webSpec(1)
 	s.Image = image
-	s.Health.Type = fsm.HealthTCP
-	s.Health.StartTimeout = fsm.Duration(10 * time.Minute)
+	s.Health.Type = appspec.HealthTCP
+	s.Health.StartTimeout = appspec.Duration(10 * time.Minute)
 	s.Rollout.HealthyWithin = 2 * s.Health.StartTimeout
-	return fsm.PutService{Spec: s, Marks: fsm.SpecMarks{Compose: true, GuessedCheck: true}}
+	return fsm.PutService{Spec: s, Marks: appspec.SpecMarks{Compose: true, GuessedCheck: true}}
 }
 
 // withOneNode runs a test in which the containers of the image "localhost" are known to listen there.
@@ -92,7 +93,7 @@ func TestUpdateThatListensOnLocalhostIsRolledBack(t *testing.T) {
 		withOneNode(t, func(c *fakeCluster) {
 			put := guessedWebSpec("web:1")
 			if command != nil {
-				put.Spec.Health.Type, put.Spec.Health.Command = fsm.HealthCommand, command
+				put.Spec.Health.Type, put.Spec.Health.Command = appspec.HealthCommand, command
 			}
 			c.deploy(put)
 
@@ -117,7 +118,7 @@ func TestServiceThatWasNeverReachableStillUpdates(t *testing.T) {
 
 	withOneNode(t, func(c *fakeCluster) {
 		put := guessedWebSpec("localhost")
-		put.Spec.Health.Type = fsm.HealthNone
+		put.Spec.Health.Type = appspec.HealthNone
 		c.deploy(put)
 
 		put.Restart = "again"

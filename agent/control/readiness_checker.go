@@ -9,6 +9,7 @@ import (
 	"orch/agent/control/health"
 	"orch/agent/control/probe"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // readinessChecker is the loop that runs readiness checks, rollout checks and the checks that are on
@@ -35,7 +36,7 @@ func checkKeyOf(row fsm.Container, check Check) checkKey {
 type checkWatch struct {
 	checkState
 	revision uint64 // with probe, what the state describes
-	probe    *fsm.Probe
+	probe    *appspec.Probe
 	next     time.Time // when the next probe is due
 	busy     bool
 }
@@ -127,7 +128,7 @@ func checksInForce(v *fsm.State) (checks []rowCheck) {
 
 // checkInterval returns the time between probes. Only commands are costly enough to follow
 // health.interval, and not while a revision waits for them.
-func (r *readinessChecker) checkInterval(s fsm.Spec, check Check) time.Duration {
+func (r *readinessChecker) checkInterval(s appspec.Spec, check Check) time.Duration {
 	if (check == readinessCheck || check == rolloutCheck) && len(check.of(s).Command) > 0 {
 		return max(r.cfg.Interval, time.Duration(s.Health.Interval))
 	}

@@ -12,6 +12,7 @@ import (
 
 	"orch/agent/control/probe"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Check names a probe other than the health check, by its key in the spec.
@@ -31,7 +32,7 @@ const (
 )
 
 // of returns the check's probe in a spec, or nil.
-func (k Check) of(s fsm.Spec) *fsm.Probe {
+func (k Check) of(s appspec.Spec) *appspec.Probe {
 	switch k {
 	case readinessCheck, newReadinessCheck:
 		return s.Ready
@@ -41,7 +42,7 @@ func (k Check) of(s fsm.Spec) *fsm.Probe {
 	return nil
 }
 
-func checkTimeout(s fsm.Spec, p *fsm.Probe) time.Duration {
+func checkTimeout(s appspec.Spec, p *appspec.Probe) time.Duration {
 	least := minCheckTimeout
 	if len(p.Command) > 0 {
 		least = minCommandCheckTimeout
@@ -95,7 +96,7 @@ func (c *Control) runRowCheck(ctx context.Context, v *fsm.State, r rowCheck) err
 
 // runCheck runs a check of a row once. s is the spec of the row's build. Commands, and ports other
 // than the published one, are left to the row's node.
-func (c *Control) runCheck(ctx context.Context, v *fsm.State, row fsm.Container, s fsm.Spec, check Check) error {
+func (c *Control) runCheck(ctx context.Context, v *fsm.State, row fsm.Container, s appspec.Spec, check Check) error {
 	p := check.of(s)
 	if p == nil {
 		return fmt.Errorf("%w: service %s has no %q on this node yet", errProbeUnavailable, row.Service, check)
@@ -112,9 +113,9 @@ func (c *Control) runCheck(ctx context.Context, v *fsm.State, row fsm.Container,
 		return c.runCheckCommand(ctx, row, check, p.Command, timeout)
 	}
 
-	s.Health = fsm.Health{Type: fsm.HealthHTTP, Path: p.Path, Host: s.Health.Host, Port: port}
+	s.Health = appspec.Health{Type: appspec.HealthHTTP, Path: p.Path, Host: s.Health.Host, Port: port}
 	if p.Path == "" {
-		s.Health.Type = fsm.HealthTCP
+		s.Health.Type = appspec.HealthTCP
 	}
 
 	return c.probePort(ctx, v, row, s, timeout)
@@ -132,7 +133,7 @@ func (c *Control) runCheckCommand(ctx context.Context, row fsm.Container, check 
 
 // probePort runs the network health check of s. Only the declared port is published, so for any
 // other port the row must be on this node.
-func (c *Control) probePort(ctx context.Context, v *fsm.State, row fsm.Container, s fsm.Spec, timeout time.Duration) error {
+func (c *Control) probePort(ctx context.Context, v *fsm.State, row fsm.Container, s appspec.Spec, timeout time.Duration) error {
 	if s.HealthPort() == s.ContainerPort {
 		return c.probeAddr(ctx, v, row, c.cfg.DialAddr(v, row), s, timeout)
 	}
@@ -146,7 +147,7 @@ func (c *Control) probePort(ctx context.Context, v *fsm.State, row fsm.Container
 }
 
 // probeAddr probes a row at addr, and hides the secrets of its service in the result.
-func (c *Control) probeAddr(ctx context.Context, v *fsm.State, row fsm.Container, addr string, s fsm.Spec, timeout time.Duration) error {
+func (c *Control) probeAddr(ctx context.Context, v *fsm.State, row fsm.Container, addr string, s appspec.Spec, timeout time.Duration) error {
 	err := c.prober.Check(ctx, addr, s, timeout)
 	if unhealthy, ok := errors.AsType[*probe.Unhealthy](err); ok && unhealthy.QuotesResponse {
 		sv, _ := v.Service(row.Service)

@@ -16,6 +16,7 @@ import (
 
 	"orch/agent/control/probe"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // readyCluster runs three containers whose checks are commands.
@@ -24,9 +25,9 @@ type readyCluster struct {
 	stopLeader func()
 }
 
-func withReady(s *fsm.Spec) { s.Ready = &fsm.Probe{Command: []string{"ready"}} }
+func withReady(s *appspec.Spec) { s.Ready = &appspec.Probe{Command: []string{"ready"}} }
 
-func withReadyCluster(t *testing.T, spec fsm.Spec, test func(c *readyCluster)) {
+func withReadyCluster(t *testing.T, spec appspec.Spec, test func(c *readyCluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &readyCluster{fakeCluster: newFakeCluster(t, "a", "b", "c")}
 		defer c.startDefaultWorkers("a", "b", "c")()
@@ -148,7 +149,7 @@ func TestRollingUpdateKeepsReadyCapacity(t *testing.T) {
 	for parallel := 1; parallel <= 2; parallel++ {
 		withReadyCluster(t, specWithImage("acts:1", withReady), func(c *readyCluster) {
 			c.passIf(func(row fsm.Container) bool { return row.Image == "acts:1" || nowMillis()-row.Since > 10_000 })
-			c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2", withReady, func(s *fsm.Spec) { s.Rollout.Parallel = parallel })})
+			c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2", withReady, func(s *appspec.Spec) { s.Rollout.Parallel = parallel })})
 			c.waitUntil(2*time.Minute, "all are updated", func(v *fsm.State) bool {
 				if len(readyNumbers(v)) < 3 {
 					t.Fatalf("ready = %v, want at least three\n%s", readyNumbers(v), c.dump())
@@ -199,10 +200,10 @@ func TestChecksOfTCPServiceUseAnotherPort(t *testing.T) {
 	}))
 	defer server.Close()
 	c := newFakeCluster(t, "a")
-	c.mustPropose(fsm.PutService{Spec: specWithImage("db:1", func(s *fsm.Spec) {
-		s.Protocol, s.Routes, s.Health.Timeout, s.Timeout = fsm.TCP, nil, fsm.Duration(20*time.Second), fsm.Duration(time.Minute)
+	c.mustPropose(fsm.PutService{Spec: specWithImage("db:1", func(s *appspec.Spec) {
+		s.Protocol, s.Routes, s.Health.Timeout, s.Timeout = appspec.TCP, nil, appspec.Duration(20*time.Second), appspec.Duration(time.Minute)
 		s.Health.Path, s.Health.Port = "/liveness", int(netip.MustParseAddrPort(server.Listener.Addr().String()).Port())
-		s.Ready, s.Rollout.Check = &fsm.Probe{Path: "/primary"}, &fsm.Probe{Path: "/replica?lag=1MB"}
+		s.Ready, s.Rollout.Check = &appspec.Probe{Path: "/primary"}, &appspec.Probe{Path: "/replica?lag=1MB"}
 	})})
 	owner := c.newControl("a")
 	owner.prober = probe.New(nil)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // readyCover decides whether a container may be stopped for a planned change. A ready one normally
@@ -22,7 +23,7 @@ type readyCover struct {
 // healthy for rollout.healthy_within, and counts as a standby after that.
 func (s replicaSet) newReadyCover(now int64) readyCover {
 	sv := s.service
-	if !hasChecks(sv) || s.wanted == 0 || s.singleWriter || sv.Spec.HasScope(fsm.ScopeReplica) {
+	if !hasChecks(sv) || s.wanted == 0 || s.singleWriter || sv.Spec.HasScope(appspec.ScopeReplica) {
 		return readyCover{}
 	}
 

@@ -13,6 +13,7 @@ import (
 
 	"orch/agent/control/health"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func rowsPerNode(v *fsm.State) map[string]int {
@@ -137,7 +138,7 @@ func TestContainerWithVolumeIsNotRebalanced(t *testing.T) {
 		_, stop := c.startLeader("a")
 		defer stop()
 		s := testSpec(3)
-		s.Volumes = []fsm.Volume{{Name: "data", Target: "/data"}}
+		s.Volumes = []appspec.Volume{{Name: "data", Target: "/data"}}
 		c.mustPropose(fsm.PutService{Spec: s})
 		c.waitUntil(2*time.Second, "three", healthyRows(3))
 		c.mustPropose(fsm.DrainNode{ID: "b", Deadline: nowMillis() + 1e6})

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // RebootStep is what the reboot of one node would do to the containers that it has now.
@@ -37,7 +38,7 @@ func PreviewReboot(v *fsm.State, seen RebootObservation, nodes []string, now int
 		for _, r := range v.Volumes {
 			if r.Node != node && v.WantedLease(r.Key) > 0 && len(quorumRisk(seen, node)) > 0 {
 				step.Pauses = append(step.Pauses, fmt.Sprintf("the services of volume %s if the quorum is lost for %s: it has if_lost: restore",
-					r.Key, fsm.FormatDuration(v.WantedLease(r.Key)/2)))
+					r.Key, appspec.FormatDuration(v.WantedLease(r.Key)/2)))
 			}
 		}
 

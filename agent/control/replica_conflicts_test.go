@@ -6,13 +6,14 @@ import (
 
 	"orch/agent/control/health"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // upgradedReplicas runs more replicas than the three nodes take from level 14 on.
-func upgradedReplicas(t *testing.T, replicas int) (*volumeModel, fsm.Spec) {
-	spec := dataSpec("db", fsm.ScopeReplica, replicas, "db")
+func upgradedReplicas(t *testing.T, replicas int) (*volumeModel, appspec.Spec) {
+	spec := dataSpec("db", appspec.ScopeReplica, replicas, "db")
 	m := newVolumeModel(t, false)
-	m.lowerLevel(fsm.ComposeLevel)
+	m.lowerLevel(appspec.ComposeLevel)
 	m.tryApply(fsm.PutService{Spec: spec})
 	m.runUntil("it runs", m.settled)
 	m.run(20)
@@ -69,7 +70,8 @@ func TestStoppedReplicaGetsTheNewNodeFirst(t *testing.T) {
 // newBeginModel runs replicas that have data and if_lost: begin.
 func newBeginModel(t *testing.T, spareNodes ...string) *replicaModel {
 	m := newReplicaModel(t, false, spareNodes...)
-	m.spec.Volumes = []fsm.Volume{{Name: "db", Target: "/db", Scope: fsm.ScopeReplica, IfLost: fsm.IfLostBegin}}
+	m.spec.Volumes = []appspec.Volume{{Name: "db", Target: "/db", Scope: appspec.ScopeReplica,
+		IfLost: appspec.IfLostBegin}}
 	m.update("x")
 	m.report(true, 1, 2, 3)
 	return m
@@ -110,7 +112,7 @@ func TestDrainAvoidsTheNodeOfAScaledDownReplica(t *testing.T) {
 }
 
 func TestStartFailureNamesHealthPort(t *testing.T) {
-	s := fsm.Spec{Name: "db", Image: "x", Protocol: fsm.TCP, Health: fsm.Health{Port: 8008}}.WithDefaults()
+	s := appspec.Spec{Name: "db", Image: "x", Protocol: appspec.TCP, Health: appspec.Health{Port: 8008}}.WithDefaults()
 	const want = "TCP connection: refused; does it listen on health.port 8008?"
 	if got := startFailureReason(fsm.Container{}, s, health.History{Reason: "refused"}); got != want {
 		t.Errorf("reason = %q, want %q", got, want)

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // reserveReplicaNodes keeps room for the replicas that have no row on their node yet, because they
@@ -67,7 +68,7 @@ func (sr *scheduler) mayRunWithData(s placementRequest, owner fsm.Node, full boo
 func needsRoom(v *fsm.State, r fsm.VolumeRecord, service string) bool {
 	sv, _ := v.Service(service)
 	owner, _ := v.Node(r.Node)
-	_, replica, _ := fsm.ParseVolumeKey(r.Key)
+	_, replica, _ := appspec.ParseVolumeKey(r.Key)
 	return !v.Replicated(sv.Spec) || replica <= sv.Decision.Desired || !owner.LeaveRequested()
 }
 
@@ -80,7 +81,7 @@ func scaledDownNodes(v *fsm.State, services []string) (nodes []string) {
 			continue
 		}
 		for _, r := range v.Volumes {
-			_, replica, _ := fsm.ParseVolumeKey(r.Key)
+			_, replica, _ := appspec.ParseVolumeKey(r.Key)
 			if _, mounts := sv.Spec.Volume(r.Name()); mounts && replica > sv.Decision.Desired {
 				nodes = append(nodes, r.Node)
 			}
@@ -100,7 +101,7 @@ func dataGone(v *fsm.State, r fsm.VolumeRecord) bool {
 // NodeForEmptyReplica returns a node on which a replica whose volume is gone can start again, or
 // "". It avoids nodes that have an older directory of that name.
 func NodeForEmptyReplica(v *fsm.State, r fsm.VolumeRecord) string {
-	if r.Scope() != fsm.ScopeReplica {
+	if r.Scope() != appspec.ScopeReplica {
 		return ""
 	}
 	for _, other := range append([]fsm.VolumeRecord{r}, v.VolumeGroup(r.Key)...) {
@@ -114,7 +115,7 @@ func NodeForEmptyReplica(v *fsm.State, r fsm.VolumeRecord) string {
 // emptyReplicaObstacle returns why a volume that is gone is not replaced although it has
 // if_lost: begin, or "". The other replicas must be there to copy the data from.
 func emptyReplicaObstacle(v *fsm.State, sv fsm.Service, r fsm.VolumeRecord) string {
-	_, replica, _ := fsm.ParseVolumeKey(r.Key)
+	_, replica, _ := appspec.ParseVolumeKey(r.Key)
 	peers := 0
 	for number := 1; number <= sv.Decision.Desired; number++ {
 		if number == replica {
@@ -123,7 +124,7 @@ func emptyReplicaObstacle(v *fsm.State, sv fsm.Service, r fsm.VolumeRecord) stri
 		if reason := v.ReplicaDown(sv, number); reason != "" {
 			return fmt.Sprintf("%s/%d %s", sv.Name, number, reason)
 		}
-		if peer, _ := v.Volume(fsm.VolumeKey(r.Name(), number)); replicaHasData(v, peer) {
+		if peer, _ := v.Volume(appspec.VolumeKey(r.Name(), number)); replicaHasData(v, peer) {
 			peers++
 		}
 	}
@@ -147,10 +148,10 @@ func replicaHasData(v *fsm.State, r fsm.VolumeRecord) bool {
 // beginsEmpty returns a service whose wanted replica has lost a volume, if all its users declare
 // if_lost: begin.
 func beginsEmpty(v *fsm.State, r fsm.VolumeRecord) (owner fsm.Service, ok bool) {
-	if r.Scope() != fsm.ScopeReplica || r.Moving() || !dataGone(v, r) {
+	if r.Scope() != appspec.ScopeReplica || r.Moving() || !dataGone(v, r) {
 		return owner, false
 	}
-	_, replica, _ := fsm.ParseVolumeKey(r.Key)
+	_, replica, _ := appspec.ParseVolumeKey(r.Key)
 	for _, user := range v.VolumeUsers(r.Name()) {
 		sv, _ := v.Service(user)
 		if volume, _ := sv.Spec.Volume(r.Name()); !volume.BeginsEmpty() {
@@ -176,7 +177,7 @@ func planEmptyReplica(v *fsm.State) []Action {
 }
 
 // noRoomReason explains why no node can take a replica.
-func noRoomReason(v *fsm.State, spec fsm.Spec) string {
+func noRoomReason(v *fsm.State, spec appspec.Spec) string {
 	if !slices.ContainsFunc(v.Nodes, func(n fsm.Node) bool { return isEligible(spec, n) }) {
 		return noNodeReason(v, spec)
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestDrainStopsReplicaThatHasNowhereToGo(t *testing.T) {
@@ -54,7 +55,7 @@ func TestLeaveWaitsForANodeThatTakesTheReplica(t *testing.T) {
 // report makes the owners of these replicas report their data, or that the directory is missing.
 func (m *replicaModel) report(present bool, numbers ...int) {
 	for _, number := range numbers {
-		r, _ := m.s.Volume(fsm.VolumeKey("db", number))
+		r, _ := m.s.Volume(appspec.VolumeKey("db", number))
 		c := fsm.ReportVolumes{Node: r.Node, Seen: m.s.Applied}
 		if present {
 			c.Directories = []fsm.FoundDirectory{{Key: r.Key, Epoch: r.Epoch, Written: true}}
@@ -69,17 +70,23 @@ func TestReplicaBeginsEmptyOnlyWhileTheOthersAreUp(t *testing.T) {
 		fault        func(*replicaModel)
 		to           string
 	}{
-		{"missing directory", fsm.IfLostBegin, func(m *replicaModel) { m.report(false, 2) }, "b"},
-		{"removed node", fsm.IfLostBegin, func(m *replicaModel) { m.setStatus("b", fsm.NodeLeft); m.join("d") }, "d"},
-		{"removed node without another", fsm.IfLostBegin, func(m *replicaModel) { m.setStatus("b", fsm.NodeLeft) }, ""},
+		{"missing directory", appspec.IfLostBegin, func(m *replicaModel) { m.report(false, 2) }, "b"},
+		{"removed node", appspec.IfLostBegin, func(m *replicaModel) {
+			m.setStatus("b", fsm.NodeLeft)
+			m.join("d")
+		}, "d"},
+		{"removed node without another", appspec.IfLostBegin, func(m *replicaModel) {
+			m.setStatus("b", fsm.NodeLeft)
+		}, ""},
 		{"not asked for", "", func(m *replicaModel) { m.report(false, 2) }, ""},
-		{"dead node", fsm.IfLostBegin, func(m *replicaModel) { m.setStatus("b", fsm.NodeDead); m.join("d") }, ""},
-		{"two missing", fsm.IfLostBegin, func(m *replicaModel) { m.report(false, 2, 3) }, ""},
-		{"another is down", fsm.IfLostBegin, func(m *replicaModel) { m.report(false, 2); m.setStatus("c", fsm.NodeDead) }, ""},
+		{"dead node", appspec.IfLostBegin, func(m *replicaModel) { m.setStatus("b", fsm.NodeDead); m.join("d") }, ""},
+		{"two missing", appspec.IfLostBegin, func(m *replicaModel) { m.report(false, 2, 3) }, ""},
+		{"another is down", appspec.IfLostBegin, func(m *replicaModel) { m.report(false, 2); m.setStatus("c", fsm.NodeDead) }, ""},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			m := newReplicaModel(t, false)
-			m.spec.Volumes = []fsm.Volume{{Name: "db", Target: "/db", Scope: fsm.ScopeReplica, IfLost: test.ifLost}}
+			m.spec.Volumes = []appspec.Volume{{Name: "db", Target: "/db", Scope: appspec.ScopeReplica,
+				IfLost: test.ifLost}}
 			m.update("x")
 			m.report(true, 1, 2, 3)
 			test.fault(m)

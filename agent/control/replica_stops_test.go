@@ -10,13 +10,14 @@ import (
 
 	"orch/agent/control/health"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // replicaModel runs a database of three replicas. It fails the test if a plan stops a working
 // replica while another is out, or puts two on a node.
 type replicaModel struct {
 	*volumeModel
-	spec    fsm.Spec
+	spec    appspec.Spec
 	nodes   []string
 	primary int
 	passes  func(fsm.Container) bool // rollout.check
@@ -24,8 +25,8 @@ type replicaModel struct {
 }
 
 func newReplicaModel(t rapid.TB, shared bool, spareNodes ...string) *replicaModel {
-	spec := dataSpec("db", fsm.ScopeReplica, 3, "db")
-	spec.Ready, spec.Rollout.Check = &fsm.Probe{Path: "/primary"}, &fsm.Probe{Path: "/readiness"}
+	spec := dataSpec("db", appspec.ScopeReplica, 3, "db")
+	spec.Ready, spec.Rollout.Check = &appspec.Probe{Path: "/primary"}, &appspec.Probe{Path: "/readiness"}
 	spec.Rollout.Parallel, spec.Scale.Min, spec.Scale.Max = 3, 3, 3
 	m := &replicaModel{volumeModel: newVolumeModel(t, shared, spec), spec: spec, nodes: slices.Concat(dataNodes, spareNodes), primary: 1,
 		passes: func(fsm.Container) bool { return true }}
@@ -58,7 +59,7 @@ func (m *replicaModel) update(image string) {
 // working lists the replicas that are healthy, on a live node, and pass the check.
 func (m *replicaModel) working() (numbers []int) {
 	for _, row := range m.s.Rows("db") {
-		if r, _ := m.s.Volume(fsm.VolumeKey("db", row.Number)); row.Desired == fsm.Running && row.Status && row.Checked && m.isUp(row.Node) && !r.Missing {
+		if r, _ := m.s.Volume(appspec.VolumeKey("db", row.Number)); row.Desired == fsm.Running && row.Status && row.Checked && m.isUp(row.Node) && !r.Missing {
 			numbers = append(numbers, row.Number)
 		}
 	}
@@ -97,7 +98,7 @@ func (m *replicaModel) commit(plan []Action) {
 		m.tryApply(a.Command)
 		existing := map[int]bool{}
 		for number := 1; number <= m.service().Decision.Desired; number++ {
-			_, existing[number] = before.Volume(fsm.VolumeKey("db", number))
+			_, existing[number] = before.Volume(appspec.VolumeKey("db", number))
 		}
 		for _, row := range before.Containers {
 			existing[row.Number] = true
@@ -164,7 +165,7 @@ func TestPlansNeverTakeASecondReplicaOut(t *testing.T) {
 		scaled := false
 		for range rapid.IntRange(5, 30).Draw(t, "events") {
 			node, number := rapid.SampledFrom(m.nodes).Draw(t, "node"), rapid.IntRange(1, 3).Draw(t, "replica")
-			switch key := fsm.VolumeKey("db", number); rapid.IntRange(0, 11).Draw(t, "what") {
+			switch key := appspec.VolumeKey("db", number); rapid.IntRange(0, 11).Draw(t, "what") {
 			case 0:
 				m.update(rapid.SampledFrom([]string{"y", "z", "bad"}).Draw(t, "image"))
 			case 1:
@@ -210,7 +211,7 @@ func TestPlansNeverTakeASecondReplicaOut(t *testing.T) {
 }
 
 func TestReplicasStartTogetherOnSeparateNodes(t *testing.T) {
-	m := &replicaModel{volumeModel: newVolumeModel(t, true, dataSpec("db", fsm.ScopeReplica, 4, "db")), nodes: dataNodes}
+	m := &replicaModel{volumeModel: newVolumeModel(t, true, dataSpec("db", appspec.ScopeReplica, 4, "db")), nodes: dataNodes}
 	m.commit(planScale(m.s, m.now))
 	m.commit(planRows(m.s, m.now))
 	if len(m.s.Containers) != 3 {
@@ -221,9 +222,9 @@ func TestReplicasStartTogetherOnSeparateNodes(t *testing.T) {
 }
 
 func TestReplicasThatShareANodeStayAfterUpgrade(t *testing.T) {
-	spec := dataSpec("db", fsm.ScopeReplica, 4, "db")
+	spec := dataSpec("db", appspec.ScopeReplica, 4, "db")
 	m := newVolumeModel(t, false)
-	m.lowerLevel(fsm.ComposeLevel)
+	m.lowerLevel(appspec.ComposeLevel)
 	m.tryApply(fsm.PutService{Spec: spec})
 	m.runUntil("it runs", m.settled)
 	m.run(20)
@@ -283,9 +284,9 @@ func TestBriefFailureOfRolloutCheckDoesNotRollBack(t *testing.T) {
 }
 
 func TestRolloutCheckGatesServicesWithoutReplicas(t *testing.T) {
-	for _, order := range []string{"", fsm.StopFirst} {
+	for _, order := range []string{"", appspec.StopFirst} {
 		spec := dataSpec("db", "", 3)
-		spec.Rollout.Check, spec.Rollout.Order = &fsm.Probe{Path: "/warm"}, order
+		spec.Rollout.Check, spec.Rollout.Order = &appspec.Probe{Path: "/warm"}, order
 		m := newVolumeModel(t, false, spec)
 		run := func(seconds int, passing ...int) (updated int) {
 			for range seconds {
@@ -299,7 +300,7 @@ func TestRolloutCheckGatesServicesWithoutReplicas(t *testing.T) {
 		run(20)
 		spec.Image = "y"
 		m.tryApply(fsm.PutService{Spec: spec})
-		first := map[string]int{"": 4, fsm.StopFirst: 1}[order]
+		first := map[string]int{"": 4, appspec.StopFirst: 1}[order]
 		if updated := run(20); updated != 1 {
 			t.Fatalf("order %q: %d updated while none passes, want 1\n%s", order, updated, m.dump())
 		}

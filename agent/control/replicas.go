@@ -7,6 +7,7 @@ import (
 
 	"orch/agent/control/health"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // replicaSet classifies the rows of one service that should be running, or are restarting.
@@ -97,7 +98,7 @@ func splitRows(v *fsm.State, sv fsm.Service) replicaSet {
 		}
 	}
 
-	soleRowStopsFirst := sv.Spec.Rollout.Order == fsm.StopFirst && s.wanted == 1 && !s.replicated
+	soleRowStopsFirst := sv.Spec.Rollout.Order == appspec.StopFirst && s.wanted == 1 && !s.replicated
 	var rows []fsm.Container
 	for _, row := range v.Rows(sv.Name) {
 		s.highestNumber = max(s.highestNumber, row.Number)
@@ -220,7 +221,7 @@ func replicaSetOf(v *fsm.State, sv fsm.Service, moves optionalMoves, now int64) 
 // sortRows puts the rows to keep first, and returns how many there are. With replica volumes it
 // keeps the numbers 1 to wanted, so that scaling down and up again finds the same volumes.
 func (s replicaSet) sortRows(v *fsm.State, rows []fsm.Container) int {
-	if !s.service.Spec.HasScope(fsm.ScopeReplica) {
+	if !s.service.Spec.HasScope(appspec.ScopeReplica) {
 		slices.SortFunc(rows, standInsLast)
 		if len(s.service.Spec.Volumes) > 0 {
 			slices.SortStableFunc(rows, func(a, b fsm.Container) int { return compareBool(hasStaleVolume(v, a), hasStaleVolume(v, b)) })
@@ -237,7 +238,7 @@ func (s replicaSet) sortRows(v *fsm.State, rows []fsm.Container) int {
 func (s replicaSet) freeNumbers() (numbers []int) {
 	switch {
 	case s.singleWriter && len(s.usedNumbers) > 0, s.runStopping:
-	case s.service.Spec.HasScope(fsm.ScopeReplica):
+	case s.service.Spec.HasScope(appspec.ScopeReplica):
 		for number := 1; number <= s.wanted+s.finished; number++ {
 			if !s.usedNumbers[number] && len(s.kept)+len(numbers) < s.wanted {
 				numbers = append(numbers, number)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // checkDeadline returns the time (ms) by which a healthy row of the newest build must pass
@@ -34,5 +35,5 @@ func failedCheckReason(sv fsm.Service, row fsm.Container, now int64) string {
 		return ""
 	}
 	return fmt.Sprintf("%s/%d on %s did not pass rollout.check within %s", row.Service, row.Number, row.Node,
-		fsm.FormatDuration(time.Duration(sv.Spec.Rollout.HealthyWithin)))
+		appspec.FormatDuration(time.Duration(sv.Spec.Rollout.HealthyWithin)))
 }

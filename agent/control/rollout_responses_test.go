@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
-func beginJudgedUpdate(c *fakeCluster, limit fsm.Percent) {
+func beginJudgedUpdate(c *fakeCluster, limit appspec.Percent) {
 	c.mustPropose(fsm.SetLevel{Level: fsm.TrafficLevel, Seen: c.View().Applied})
-	c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2", func(s *fsm.Spec) {
-		s.Rollout.MaxErrors, s.Rollout.Steady = limit, fsm.Duration(5*time.Second)
+	c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2", func(s *appspec.Spec) {
+		s.Rollout.MaxErrors, s.Rollout.Steady = limit, appspec.Duration(5*time.Second)
 	})})
 	c.waitUntil(time.Minute, "the stand-in is healthy", healthyRows(3))
 }
@@ -45,7 +46,7 @@ func TestFailedRequestsRollBackAcrossLeaders(t *testing.T) {
 
 func TestResponsesThatDoNotFailAnUpdate(t *testing.T) {
 	for name, tc := range map[string]struct {
-		limit              fsm.Percent
+		limit              appspec.Percent
 		failures, requests int64
 		tooFew             bool
 	}{

@@ -6,11 +6,12 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // updateEnd is an update of one container, which has just become healthy beside a steady stand-in.
 type updateEnd struct {
-	spec         fsm.Spec
+	spec         appspec.Spec
 	row, standIn fsm.Container
 }
 
@@ -19,7 +20,7 @@ func newUpdateEnd(now int64) updateEnd {
 		Proven: true, Desired: fsm.Running, Observed: fsm.Running, Began: now, Since: now}
 	standIn := row
 	standIn.Number, standIn.Port, standIn.StandIn, standIn.Began, standIn.Since = 2, 8001, true, now-11_000, now-11_000
-	return updateEnd{fsm.Spec{Name: "web", Image: "web:2"}.WithDefaults(), row, standIn}
+	return updateEnd{appspec.Spec{Name: "web", Image: "web:2"}.WithDefaults(), row, standIn}
 }
 
 // plan reports whether the leader ends the update, and whether it drains the stand-in.
@@ -43,30 +44,30 @@ func (u updateEnd) plan(now int64) (ends, drains bool) {
 
 func TestSecondWaitOfUpdate(t *testing.T) {
 	const now = modelStart
-	probe := &fsm.Probe{Path: "/"}
+	probe := &appspec.Probe{Path: "/"}
 	for _, tt := range []struct {
 		name   string
 		change func(*updateEnd)
 		waits  bool
 	}{
 		{"HTTP check", func(*updateEnd) {}, false},
-		{"port check", func(u *updateEnd) { u.spec.Health.Type = fsm.HealthTCP }, false},
+		{"port check", func(u *updateEnd) { u.spec.Health.Type = appspec.HealthTCP }, false},
 		{"health command", func(u *updateEnd) { u.spec.Health.Command = []string{"true"} }, false},
 		{"image's check with a fallback", func(u *updateEnd) {
-			u.spec.Health.Type, u.spec.Health.Fallback = fsm.HealthImage, fsm.HealthTCP
+			u.spec.Health.Type, u.spec.Health.Fallback = appspec.HealthImage, appspec.HealthTCP
 		}, false},
 		{"ready", func(u *updateEnd) { u.spec.Ready, u.row.Ready = probe, true }, false},
 
-		{"no health check", func(u *updateEnd) { u.spec.Health.Type = fsm.HealthNone }, true},
+		{"no health check", func(u *updateEnd) { u.spec.Health.Type = appspec.HealthNone }, true},
 		{"command that may be missing", func(u *updateEnd) {
-			u.spec.Health.Type, u.spec.Health.Command = fsm.HealthCommand, []string{"curl"}
-			u.spec.Health.IgnoreAfter = fsm.Duration(time.Minute)
+			u.spec.Health.Type, u.spec.Health.Command = appspec.HealthCommand, []string{"curl"}
+			u.spec.Health.IgnoreAfter = appspec.Duration(time.Minute)
 		}, true},
-		{"image that may have no check", func(u *updateEnd) { u.spec.Health.Type = fsm.HealthImage }, true},
-		{"rollout.steady", func(u *updateEnd) { u.spec.Rollout.Steady = fsm.Duration(10 * time.Second) }, true},
+		{"image that may have no check", func(u *updateEnd) { u.spec.Health.Type = appspec.HealthImage }, true},
+		{"rollout.steady", func(u *updateEnd) { u.spec.Rollout.Steady = appspec.Duration(10 * time.Second) }, true},
 		{"rollout.max_errors", func(u *updateEnd) { u.spec.Rollout.MaxErrors = "0%" }, true},
 		{"replica volume", func(u *updateEnd) {
-			u.spec.Volumes = []fsm.Volume{{Name: "data", Target: "/data", Scope: fsm.ScopeReplica}}
+			u.spec.Volumes = []appspec.Volume{{Name: "data", Target: "/data", Scope: appspec.ScopeReplica}}
 		}, true},
 		{"container has restarted", func(u *updateEnd) { u.row.Failures = 1 }, true},
 		{"stand-in has restarted long ago", func(u *updateEnd) { u.standIn.Restarts.Count = 1 }, true},
@@ -96,7 +97,7 @@ func TestSecondWaitOfUpdate(t *testing.T) {
 func TestStandInRunsUntilChecksPass(t *testing.T) {
 	const now = modelStart
 	u := newUpdateEnd(now)
-	u.spec.Rollout.Check, u.spec.Ready = &fsm.Probe{Path: "/check"}, &fsm.Probe{Path: "/ready"}
+	u.spec.Rollout.Check, u.spec.Ready = &appspec.Probe{Path: "/check"}, &appspec.Probe{Path: "/ready"}
 	u.standIn.Checked, u.standIn.Ready = true, true
 	for _, checked := range []bool{false, true} {
 		for _, ready := range []bool{false, true} {

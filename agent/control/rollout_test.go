@@ -8,10 +8,11 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // specWithImage returns the spec of the service under test with another image.
-func specWithImage(image string, change ...func(*fsm.Spec)) fsm.Spec {
+func specWithImage(image string, change ...func(*appspec.Spec)) appspec.Spec {
 	s := testSpec(1)
 	s.Image = image
 	for _, f := range change {
@@ -85,7 +86,7 @@ func TestRollingUpdateKeepsCapacity(t *testing.T) {
 	for parallel := 1; parallel <= 3; parallel++ {
 		t.Run(fmt.Sprint(parallel), func(t *testing.T) {
 			withDeployedService(t, 5, nil, func(c *fakeCluster, _ func()) {
-				c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2", func(s *fsm.Spec) { s.Rollout.Parallel = parallel }), Base: 1})
+				c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2", func(s *appspec.Spec) { s.Rollout.Parallel = parallel }), Base: 1})
 				c.waitUntil(10*time.Second, "all run the new image", withRowBounds(t, 5, 5+parallel, allRunning(5, "acts:2")))
 				c.waitUntil(3*time.Second, "the revision is good", revisionIs(2, fsm.Good))
 				for n, g := range c.generations() {
@@ -101,7 +102,9 @@ func TestRollingUpdateKeepsCapacity(t *testing.T) {
 
 func TestRouteChangeReplacesNoContainer(t *testing.T) {
 	withDeployedService(t, 3, nil, func(c *fakeCluster, _ func()) {
-		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:1", func(s *fsm.Spec) { s.Routes = []string{"/x"} })})
+		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:1", func(s *appspec.Spec) {
+			s.Routes = []string{"/x"}
+		})})
 		c.waitUntil(time.Second, "good at once", revisionIs(2, fsm.Good))
 		c.holdsFor(time.Minute, "no container is replaced", func(v *fsm.State) bool {
 			return allRunning(3, "acts:1")(v) && c.sameGenerations(map[int]uint64{1: 1, 2: 1, 3: 1})(v)
@@ -173,7 +176,7 @@ func TestBadRevisionIsRolledBackAfterUnrelatedChange(t *testing.T) {
 	withDeployedService(t, 3, nil, func(c *fakeCluster, _ func()) {
 		c.mustPropose(fsm.PutService{Spec: specWithImage("broken")})
 		c.waitUntil(2*time.Second, "the stand-in is there", func(v *fsm.State) bool { return len(v.Rows("acts")) == 4 })
-		c.mustPropose(fsm.PutService{Spec: specWithImage("broken", func(s *fsm.Spec) { s.Scale.Max = 20 })})
+		c.mustPropose(fsm.PutService{Spec: specWithImage("broken", func(s *appspec.Spec) { s.Scale.Max = 20 })})
 		c.waitUntil(40*time.Second, "revision failed", withRowBounds(t, 3, 4, revisionIs(3, fsm.Failed)))
 		c.waitUntil(5*time.Second, "back", withRowBounds(t, 3, 4, allRunning(3, "acts:1")))
 	}, "broken")
@@ -217,7 +220,7 @@ func TestCrashLoopingRevisionIsRolledBack(t *testing.T) {
 func TestUnsteadyRevisionReplacesNoContainer(t *testing.T) {
 	const lifetime = 6 * time.Second
 	withDeployedService(t, 3, nil, func(c *fakeCluster, _ func()) {
-		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2", func(s *fsm.Spec) { s.Rollout.Steady = 0 })}) // the default
+		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2", func(s *appspec.Spec) { s.Rollout.Steady = 0 })}) // the default
 		c.waitUntil(2*time.Minute, "revision failed", withRowBounds(t, 3, 4, func(v *fsm.State) bool {
 			for _, r := range v.Rows("acts") {
 				if r.Image != "acts:2" {
@@ -248,7 +251,7 @@ func TestRollbackToSupersededRevisionThatStillServes(t *testing.T) {
 			&fakeWorker{c: c, node: "b", broken: []string{"broken"}})()
 		_, stop := c.startLeader("a")
 		defer stop()
-		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:1", func(s *fsm.Spec) { s.Rollout.Steady = 0 })})
+		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:1", func(s *appspec.Spec) { s.Rollout.Steady = 0 })})
 		c.waitUntil(2*time.Second, "it serves", healthyRows(1))
 		c.mustPropose(fsm.PutService{Spec: specWithImage("broken")})
 		c.waitUntil(time.Minute, "revision failed", withRowBounds(t, 1, 2, revisionIs(2, fsm.Failed)))
@@ -264,9 +267,9 @@ func TestBadFirstRevisionIsReplacedByNext(t *testing.T) {
 		defer c.startWorkers(&fakeWorker{c: c, node: "a", startDelay: 50 * time.Millisecond, broken: []string{"broken"}})()
 		_, stop := c.startLeader("a")
 		defer stop()
-		c.mustPropose(fsm.PutService{Spec: specWithImage("broken", func(s *fsm.Spec) { s.Scale.Min = 2 })})
+		c.mustPropose(fsm.PutService{Spec: specWithImage("broken", func(s *appspec.Spec) { s.Scale.Min = 2 })})
 		c.waitUntil(time.Minute, "failed", revisionIs(1, fsm.Failed))
-		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2", func(s *fsm.Spec) { s.Scale.Min = 2 })})
+		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2", func(s *appspec.Spec) { s.Scale.Min = 2 })})
 		took := c.waitUntil(10*time.Second, "fixed", allRunning(2, "acts:2"))
 		c.waitUntil(3*time.Second, "good", revisionIs(2, fsm.Good))
 		t.Logf("fixed after %s", took)
@@ -282,7 +285,7 @@ func TestRolloutOnSingleNode(t *testing.T) {
 		defer stop()
 		c.mustPropose(fsm.PutService{Spec: testSpec(2)})
 		c.waitUntil(time.Second, "healthy", healthyRows(2))
-		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2", func(s *fsm.Spec) { s.Scale.Min = 2 })})
+		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:2", func(s *appspec.Spec) { s.Scale.Min = 2 })})
 		c.waitUntil(10*time.Second, "rolled out", withRowBounds(t, 2, 3, allRunning(2, "acts:2")))
 	})
 }

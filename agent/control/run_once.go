@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // runMayContinue reports whether the container of a service that runs once may still be running on
@@ -43,7 +44,7 @@ func runFailure(v *fsm.State, sv fsm.Service, now int64) (reason string, bad boo
 	for _, row := range v.Rows(sv.Name) {
 		failing := row.Build == sv.Newest().Build && row.Desired == fsm.Running && row.Observed == fsm.Stopped && row.Failures > 0
 		if failing && now-row.Began >= within.Milliseconds() && (!limited || row.FailedToStart()) {
-			return withRowReason(v, fmt.Sprintf("%s/%d on %s still fails after %s: ", sv.Name, row.Number, row.Node, fsm.FormatDuration(within)), row), true
+			return withRowReason(v, fmt.Sprintf("%s/%d on %s still fails after %s: ", sv.Name, row.Number, row.Node, appspec.FormatDuration(within)), row), true
 		}
 	}
 	return "", false

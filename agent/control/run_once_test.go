@@ -10,6 +10,7 @@ import (
 
 	"orch/agent/control/health"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // lifecycleCluster runs the leader's plans against three nodes whose containers start and stop on
@@ -20,9 +21,9 @@ type lifecycleCluster struct {
 	starts    map[string]int  // by image
 }
 
-func newLifecycleCluster(t *testing.T, specs ...fsm.Spec) *lifecycleCluster {
+func newLifecycleCluster(t *testing.T, specs ...appspec.Spec) *lifecycleCluster {
 	c := &lifecycleCluster{beforeCluster{t: t, s: &fsm.State{}, now: 1e12}, map[string]bool{}, map[string]int{}}
-	c.apply(fsm.InitCluster{ClusterID: "c1", Level: fsm.ComposeLevel})
+	c.apply(fsm.InitCluster{ClusterID: "c1", Level: appspec.ComposeLevel})
 	for _, id := range []string{"a", "b", "c"} {
 		c.apply(fsm.PutNode{Node: fsm.Node{ID: id, Addr: id, APIAddr: "api-" + id, RaftAddr: "raft-" + id}})
 		c.apply(fsm.ReportVolumes{Node: id, Seen: c.s.Applied})
@@ -31,7 +32,7 @@ func newLifecycleCluster(t *testing.T, specs ...fsm.Spec) *lifecycleCluster {
 	return c
 }
 
-func (c *lifecycleCluster) deploy(specs ...fsm.Spec) {
+func (c *lifecycleCluster) deploy(specs ...appspec.Spec) {
 	c.t.Helper()
 	for _, spec := range specs {
 		spec = spec.WithDefaults()
@@ -134,15 +135,17 @@ func (c *lifecycleCluster) wantWait(service, want string, wantBlocked bool) {
 	}
 }
 
-func migration(image string) fsm.Spec { return fsm.Spec{Name: "migrate", Image: image, RunOnce: true} }
+func migration(image string) appspec.Spec {
+	return appspec.Spec{Name: "migrate", Image: image, RunOnce: true}
+}
 
-func dependent(image, on, condition string) fsm.Spec {
-	return fsm.Spec{Name: "app", Image: image, Private: true, DependsOn: map[string]string{on: condition}}
+func dependent(image, on, condition string) appspec.Spec {
+	return appspec.Spec{Name: "app", Image: image, Private: true, DependsOn: map[string]string{on: condition}}
 }
 
 func TestCompletedServiceRunsAgainOnlyOnRequest(t *testing.T) {
 	spec := migration("migrate:1")
-	spec.Volumes = []fsm.Volume{{Name: "data", Target: "/data", Scope: fsm.ScopeCluster}}
+	spec.Volumes = []appspec.Volume{{Name: "data", Target: "/data", Scope: appspec.ScopeCluster}}
 	c := newLifecycleCluster(t, spec)
 	c.advance(time.Hour)
 	c.wantNewest("migrate", 1, fsm.Rolling, "")
@@ -157,7 +160,7 @@ func TestCompletedServiceRunsAgainOnlyOnRequest(t *testing.T) {
 		c.apply(fsm.StopService{Service: "migrate", Stopped: stopped})
 		c.advance(time.Minute)
 	}
-	spec.Restart = fsm.RestartOnFailure
+	spec.Restart = appspec.RestartOnFailure
 	c.deploy(spec)
 	c.wantNewest("migrate", 2, fsm.Good, "completed")
 	c.wantStarts("migrate:1", 1)
@@ -186,8 +189,8 @@ func TestFailedRunIsRetriedAsRestartSays(t *testing.T) {
 
 func TestUnlimitedRetriesCanStillSucceed(t *testing.T) {
 	spec := migration("migrate:1")
-	spec.Restart = fsm.RestartOnFailure
-	c := newLifecycleCluster(t, spec, dependent("app:1", "migrate", fsm.ConditionCompleted))
+	spec.Restart = appspec.RestartOnFailure
+	c := newLifecycleCluster(t, spec, dependent("app:1", "migrate", appspec.ConditionCompleted))
 	for range 5 {
 		c.exit("migrate", false)
 	}
@@ -232,8 +235,8 @@ func TestDrainLetsRunFinishUntilDeadline(t *testing.T) {
 }
 
 func TestOnFailureServiceCompletesReplicaByReplica(t *testing.T) {
-	for _, volumes := range [][]fsm.Volume{nil, {{Name: "data", Target: "/data", Scope: fsm.ScopeReplica}}} {
-		c := newLifecycleCluster(t, fsm.Spec{Name: "seed", Image: "seed:1", Restart: fsm.RestartOnFailure, Scale: fsm.Scale{Min: 2}, Volumes: volumes})
+	for _, volumes := range [][]appspec.Volume{nil, {{Name: "data", Target: "/data", Scope: appspec.ScopeReplica}}} {
+		c := newLifecycleCluster(t, appspec.Spec{Name: "seed", Image: "seed:1", Restart: appspec.RestartOnFailure, Scale: appspec.Scale{Min: 2}, Volumes: volumes})
 		c.exit("seed", false)
 		c.wantStarts("seed:1", 3)
 		for left := 1; left >= 0; left-- {
@@ -247,7 +250,7 @@ func TestOnFailureServiceCompletesReplicaByReplica(t *testing.T) {
 }
 
 func TestScalingDownKeepsLastRunningContainer(t *testing.T) {
-	c := newLifecycleCluster(t, fsm.Spec{Name: "web", Image: "web:1", Restart: fsm.RestartOnFailure})
+	c := newLifecycleCluster(t, appspec.Spec{Name: "web", Image: "web:1", Restart: appspec.RestartOnFailure})
 	c.apply(fsm.ManualScale{Service: "web", Count: 3})
 	c.advance(time.Minute)
 	c.exit("web", true)
@@ -259,7 +262,7 @@ func TestScalingDownKeepsLastRunningContainer(t *testing.T) {
 }
 
 func TestUpdateThatExitsWithZeroDoesNotReplaceServer(t *testing.T) {
-	spec := fsm.Spec{Name: "web", Image: "web:1", Restart: fsm.RestartOnFailure}
+	spec := appspec.Spec{Name: "web", Image: "web:1", Restart: appspec.RestartOnFailure}
 	c := newLifecycleCluster(t, spec)
 	c.advance(time.Minute)
 	spec.Image, c.unhealthy["web"] = "web:2", true
@@ -272,10 +275,10 @@ func TestUpdateThatExitsWithZeroDoesNotReplaceServer(t *testing.T) {
 }
 
 func TestDependencyConditions(t *testing.T) {
-	for condition, startsEarly := range map[string]int{fsm.ConditionStarted: 1, fsm.ConditionHealthy: 0} {
+	for condition, startsEarly := range map[string]int{appspec.ConditionStarted: 1, appspec.ConditionHealthy: 0} {
 		c := newLifecycleCluster(t)
 		c.unhealthy["db"] = true
-		c.deploy(fsm.Spec{Name: "db", Image: "db:1"}, dependent("app:1", "db", condition))
+		c.deploy(appspec.Spec{Name: "db", Image: "db:1"}, dependent("app:1", "db", condition))
 		c.wantStarts("app:1", startsEarly)
 		c.unhealthy["db"] = false
 		c.advance(time.Minute)
@@ -284,7 +287,7 @@ func TestDependencyConditions(t *testing.T) {
 }
 
 func TestRolloutWaitsForMigrationWhileOldBuildServes(t *testing.T) {
-	app := dependent("app:1", "migrate", fsm.ConditionCompleted)
+	app := dependent("app:1", "migrate", appspec.ConditionCompleted)
 	c := newLifecycleCluster(t, migration("migrate:1"), app)
 	c.wantStarts("app:1", 0)
 	if list := Upcoming(c.s, c.now, nil); !strings.Contains(fmt.Sprint(list), "start app waiting for migrate to complete") {
@@ -321,17 +324,17 @@ func TestRolloutWaitsForMigrationWhileOldBuildServes(t *testing.T) {
 }
 
 func TestLostDependencyBlocksOnlyNewBuilds(t *testing.T) {
-	web := dependent("web:1", "app", fsm.ConditionHealthy)
+	web := dependent("web:1", "app", appspec.ConditionHealthy)
 	web.Name = "web"
-	c := newLifecycleCluster(t, fsm.Spec{Name: "db", Image: "db:1"}, dependent("app:1", "db", fsm.ConditionHealthy), web)
+	c := newLifecycleCluster(t, appspec.Spec{Name: "db", Image: "db:1"}, dependent("app:1", "db", appspec.ConditionHealthy), web)
 	c.advance(time.Minute)
 	c.apply(fsm.StopService{Service: "db", Stopped: true})
-	c.deploy(dependent("app:1", "db", fsm.ConditionStarted))
+	c.deploy(dependent("app:1", "db", appspec.ConditionStarted))
 	c.wantNewest("app", 2, fsm.Good, "")
 	c.wantStarts("app:1", 1)
 
 	web.Image = "web:2"
-	c.deploy(dependent("app:2", "db", fsm.ConditionStarted), web)
+	c.deploy(dependent("app:2", "db", appspec.ConditionStarted), web)
 	c.wantWait("web", "app is waiting for db to start, but it is stopped", true)
 	c.apply(fsm.RemoveService{Name: "db"})
 	c.wantWait("app", "it has been removed", true)
@@ -346,14 +349,14 @@ func TestLostDependencyBlocksOnlyNewBuilds(t *testing.T) {
 func TestRunsNeverOverlapOrRepeat(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := &randomState{t: t, s: &fsm.State{}, now: 1e12}
-		_ = w.apply(fsm.InitCluster{ClusterID: "c1", Level: fsm.ComposeLevel})
+		_ = w.apply(fsm.InitCluster{ClusterID: "c1", Level: appspec.ComposeLevel})
 		for _, id := range []string{"a", "b", "c"} {
 			_ = w.apply(fsm.PutNode{Node: fsm.Node{ID: id, Addr: id, APIAddr: "api-" + id, RaftAddr: "raft-" + id}})
 		}
-		jobs := map[string]fsm.Job{"backup": {Schedule: "* * * * *", Command: []string{"backup"}}}
-		_ = w.apply(fsm.PutService{Spec: fsm.Spec{Name: "s0", Image: "x", RunOnce: true, Jobs: jobs,
+		jobs := map[string]appspec.Job{"backup": {Schedule: "* * * * *", Command: []string{"backup"}}}
+		_ = w.apply(fsm.PutService{Spec: appspec.Spec{Name: "s0", Image: "x", RunOnce: true, Jobs: jobs,
 			Restart: rapid.SampledFrom([]string{"", "on-failure", "on-failure:1"}).Draw(t, "retries")}.WithDefaults()})
-		_ = w.apply(fsm.PutService{Spec: fsm.Spec{Name: "s1", Image: "x", DependsOn: map[string]string{"s0": fsm.ConditionCompleted},
+		_ = w.apply(fsm.PutService{Spec: appspec.Spec{Name: "s1", Image: "x", DependsOn: map[string]string{"s0": appspec.ConditionCompleted},
 			Jobs: jobs, Restart: rapid.SampledFrom([]string{"", "on-failure"}).Draw(t, "restart")}.WithDefaults()})
 		released := map[uint64]bool{} // builds of s1 that were the newest while s0 had completed
 		for range rapid.IntRange(20, 150).Draw(t, "steps") {
@@ -361,7 +364,7 @@ func TestRunsNeverOverlapOrRepeat(t *testing.T) {
 			switch rapid.IntRange(0, 6).Draw(t, "kind") {
 			case 6:
 				if app, ok := w.s.Service("s1"); ok && !app.Removing {
-					app.Spec.Ports = []fsm.PublishedPort{{Public: rapid.IntRange(8000, 8004).Draw(t, "port"), Container: 80}}
+					app.Spec.Ports = []appspec.PublishedPort{{Public: rapid.IntRange(8000, 8004).Draw(t, "port"), Container: 80}}
 					_ = w.apply(fsm.PutService{Spec: app.Spec})
 				}
 			case 4:
@@ -395,15 +398,15 @@ func TestRunsNeverOverlapOrRepeat(t *testing.T) {
 
 func TestLongRunningContainerCompletesOnlyWithoutAPort(t *testing.T) {
 	for _, tc := range []struct {
-		health fsm.Health
+		health appspec.Health
 		starts int
 	}{
-		{fsm.Health{Type: fsm.HealthTCP}, 2},
-		{fsm.Health{Command: []string{"ping"}, Fallback: fsm.HealthTCP}, 2},
-		{fsm.Health{Command: []string{"ping"}}, 1},
-		{fsm.Health{Type: fsm.HealthNone}, 1},
+		{appspec.Health{Type: appspec.HealthTCP}, 2},
+		{appspec.Health{Command: []string{"ping"}, Fallback: appspec.HealthTCP}, 2},
+		{appspec.Health{Command: []string{"ping"}}, 1},
+		{appspec.Health{Type: appspec.HealthNone}, 1},
 	} {
-		c := newLifecycleCluster(t, fsm.Spec{Name: "db", Image: "db:1", Restart: fsm.RestartOnFailure, Health: tc.health})
+		c := newLifecycleCluster(t, appspec.Spec{Name: "db", Image: "db:1", Restart: appspec.RestartOnFailure, Health: tc.health})
 		c.advance(11 * time.Minute)
 		c.exit("db", true)
 		c.wantStarts("db:1", tc.starts)
@@ -412,7 +415,7 @@ func TestLongRunningContainerCompletesOnlyWithoutAPort(t *testing.T) {
 
 func TestJobWaitsUntilItsServiceHasCompleted(t *testing.T) {
 	spec := migration("migrate:1")
-	spec.Jobs = map[string]fsm.Job{"vacuum": {Schedule: "@daily", Command: []string{"vacuum"}}}
+	spec.Jobs = map[string]appspec.Job{"vacuum": {Schedule: "@daily", Command: []string{"vacuum"}}}
 	c := newLifecycleCluster(t, spec)
 	wantObstacle := func(want string) {
 		t.Helper()

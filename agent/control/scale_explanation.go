@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // ExplainScale says in one sentence why a service has its number of containers. It returns "" if that
@@ -31,7 +32,7 @@ func ExplainScale(v *fsm.State, sv fsm.Service, now int64) string {
 
 	needed, load := describeLoad(sv, now/1000-1)
 	sentence := fmt.Sprintf("The load of the last %s (%s) needs %s",
-		fsm.FormatDuration(time.Duration(scale.Window)), load, containerCount(needed))
+		appspec.FormatDuration(time.Duration(scale.Window)), load, containerCount(needed))
 
 	switch {
 	case needed > wanted:
@@ -42,7 +43,7 @@ func ExplainScale(v *fsm.State, sv fsm.Service, now int64) string {
 		return fmt.Sprintf("%s, but scale.min is %d.", sentence, wanted)
 	}
 	return fmt.Sprintf("%s, but %d stay for %s after a peak.",
-		sentence, wanted, fsm.FormatDuration(time.Duration(scale.Cooldown)))
+		sentence, wanted, appspec.FormatDuration(time.Duration(scale.Cooldown)))
 }
 
 // describeLoad describes the metric that needs the most containers in the window that ends at second.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // headroomFactor is how many standard deviations of random arrivals scale.workers keeps spare workers for.
@@ -25,7 +26,7 @@ type scaleMetric struct {
 
 // scaleMetrics returns the autoscaling metrics of a service. The one that asks for the most
 // containers wins.
-func scaleMetrics(sp fsm.Spec) (all []scaleMetric) {
+func scaleMetrics(sp appspec.Spec) (all []scaleMetric) {
 	sc := sp.Scale
 	window := float64(time.Duration(sc.Window).Milliseconds())
 	busy := func(b fsm.Bucket) uint64 { return b.Busy }
@@ -38,7 +39,7 @@ func scaleMetrics(sp fsm.Spec) (all []scaleMetric) {
 		requests := scaleMetric{
 			value:  func(b fsm.Bucket) uint64 { return b.Count },
 			format: func(sum uint64) string { return strconv.FormatUint(sum, 10) },
-			unit:   "requests", countsOnlyAPI: sc.Count != fsm.AllRequests,
+			unit:   "requests", countsOnlyAPI: sc.Count != appspec.AllRequests,
 		}
 		all = append(all, requests.withTarget(float64(sc.RequestsPerContainer)))
 	}
@@ -98,7 +99,7 @@ func (m scaleMetric) formatWithUnit(sum uint64) string {
 var singularUnit = strings.NewReplacer("requests", "request", "CPUs", "CPU")
 
 // desiredReplicas returns the replica count for a window sum, within scale.min and scale.max.
-func (m scaleMetric) desiredReplicas(sc fsm.Scale, sum uint64) int {
+func (m scaleMetric) desiredReplicas(sc appspec.Scale, sum uint64) int {
 	return int(min(max(m.needs(sum), uint64(max(0, sc.Min))), uint64(max(0, sc.Max))))
 }
 
@@ -130,4 +131,4 @@ func (m scaleMetric) peakSum(sv fsm.Service, second int64) uint64 {
 	return peak
 }
 
-func wholeSeconds(d fsm.Duration) int64 { return int64(time.Duration(d) / time.Second) }
+func wholeSeconds(d appspec.Duration) int64 { return int64(time.Duration(d) / time.Second) }

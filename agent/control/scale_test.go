@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // reportRequests reports n requests served by node a.
@@ -89,8 +90,8 @@ func TestAutoscalingByConcurrencyAndCPU(t *testing.T) {
 		defer c.startDefaultWorkers("a")()
 		_, stop := c.startLeader("a")
 		defer stop()
-		sp := fsm.Spec{Name: "acts", Image: "acts:1", Scale: fsm.Scale{InFlight: 4, CPU: 25},
-			Resources: fsm.Resources{CPUs: 2}}.WithDefaults()
+		sp := appspec.Spec{Name: "acts", Image: "acts:1", Scale: appspec.Scale{InFlight: 4, CPU: 25},
+			Resources: appspec.Resources{CPUs: 2}}.WithDefaults()
 		c.mustPropose(fsm.PutService{Spec: sp})
 		c.waitUntil(time.Second, "one", healthyRows(1))
 		seq := uint64(0)
@@ -165,7 +166,7 @@ func TestScaleSequenceSurvivesChangeOfLeader(t *testing.T) {
 
 func TestDecideReplicas(t *testing.T) {
 	sp := testSpec(1)
-	sp.Scale.Window, sp.Scale.Cooldown = fsm.Duration(10*time.Second), fsm.Duration(5*time.Second)
+	sp.Scale.Window, sp.Scale.Cooldown = appspec.Duration(10*time.Second), appspec.Duration(5*time.Second)
 	at := func(b ...fsm.Bucket) fsm.Service { return fsm.Service{Name: "acts", Spec: sp, Buckets: b} }
 	manual := at(fsm.Bucket{Second: 99, Count: 500})
 	manual.Manual = 3

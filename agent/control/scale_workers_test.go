@@ -8,11 +8,13 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
-func workersSpec() fsm.Spec {
-	scale := fsm.Scale{Min: 2, Max: 10, Workers: 4}
-	return fsm.Spec{Name: "acts", Image: "acts:1", Scale: scale, Timeout: fsm.Duration(time.Hour)}.WithDefaults()
+func workersSpec() appspec.Spec {
+	scale := appspec.Scale{Min: 2, Max: 10, Workers: 4}
+	return appspec.Spec{Name: "acts", Image: "acts:1", Scale: scale,
+		Timeout: appspec.Duration(time.Hour)}.WithDefaults()
 }
 
 // reportConcurrency reports a mean of concurrent requests for each second of span.
@@ -97,7 +99,7 @@ func TestScalingDuringBrokenUpdate(t *testing.T) {
 
 				spec := testSpec(2)
 				spec.Scale.Max = x.oldMax
-				spec.Rollout.HealthyWithin = fsm.Duration(20 * time.Minute)
+				spec.Rollout.HealthyWithin = appspec.Duration(20 * time.Minute)
 				c.mustPropose(fsm.PutService{Spec: spec})
 				time.Sleep(time.Minute)
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // scheduler assigns nodes and ports. It takes into account what it has already assigned in the same
@@ -146,10 +147,10 @@ func (sr *scheduler) prefers(a, b, service string, fit func(node string) memoryF
 // if no port is free.
 func (sr *scheduler) allocatePort(base int) int {
 	port := max(base, sr.highestPort+1)
-	for port <= fsm.MaxPort && sr.ports[port] {
+	for port <= appspec.MaxPort && sr.ports[port] {
 		port++
 	}
-	if port > fsm.MaxPort {
+	if port > appspec.MaxPort {
 		if port = sr.lowestFreePort(base); port == 0 {
 			port = sr.lowestFreePort(firstPort)
 		}
@@ -166,17 +167,17 @@ func targetNode(c fsm.Container) string {
 	return cmp.Or(c.NextNode, c.Node)
 }
 
-// firstPort is the start of the container port range, which ends at fsm.MaxPort.
+// firstPort is the start of the container port range, which ends at appspec.MaxPort.
 const firstPort = 8000
 
 // lowestFreePort returns the first free port at or above from, or 0.
 func (sr *scheduler) lowestFreePort(from int) int {
 	port := max(from, firstPort, sr.nextFreePort[from])
-	for port <= fsm.MaxPort && sr.ports[port] {
+	for port <= appspec.MaxPort && sr.ports[port] {
 		port++
 	}
 	sr.nextFreePort[from] = port
-	if port > fsm.MaxPort {
+	if port > appspec.MaxPort {
 		return 0
 	}
 	return port

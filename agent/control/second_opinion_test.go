@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // A container with data waits for its dead node, possibly for days, and fails a check every second.
@@ -21,7 +22,7 @@ func TestDeadNodeDoesNotFillTheLog(t *testing.T) {
 		_, stop := c.startLeader("a")
 
 		spec := crashingSpec(1)
-		spec.Volumes = []fsm.Volume{{Name: "data", Target: "/data", Scope: fsm.ScopeReplica}}
+		spec.Volumes = []appspec.Volume{{Name: "data", Target: "/data", Scope: appspec.ScopeReplica}}
 		c.mustPropose(fsm.PutService{Spec: spec})
 		c.mustPropose(fsm.ManualScale{Service: "acts", Count: 3})
 		c.waitUntil(time.Minute, "all containers healthy", healthyRows(3))

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const (
@@ -56,7 +57,7 @@ func standbyTarget(v *fsm.State, group []string, from string, now int64) string 
 		return []bool{
 			b.CopyFailure.Count >= maxTargetFailures && n.ID == b.FailedOn,
 			n.Drained(),
-			slices.ContainsFunc(users, func(s fsm.Spec) bool { return !n.Matches(s) }),
+			slices.ContainsFunc(users, func(s appspec.Spec) bool { return !n.Matches(s) }),
 			n.ID != b.Standby.Node,
 			n.Impaired,
 			n.ID != b.FailedOn, // it has a part of the copy
@@ -86,9 +87,9 @@ func leadingRecord(v *fsm.State, group []string) (leading fsm.BackupRecord) {
 	return leading
 }
 
-func standbyUsers(v *fsm.State, group []string) (specs []fsm.Spec) {
+func standbyUsers(v *fsm.State, group []string) (specs []appspec.Spec) {
 	for _, key := range group {
-		name, _, _ := fsm.ParseVolumeKey(key)
+		name, _, _ := appspec.ParseVolumeKey(key)
 		for _, user := range v.VolumeUsers(name) {
 			sv, _ := v.Service(user)
 			specs = append(specs, sv.Spec)
@@ -111,7 +112,7 @@ func standbyCounts(v *fsm.State) map[string]int {
 func hasOtherReplica(v *fsm.State, group []string, node string) bool {
 	return slices.ContainsFunc(v.Volumes, func(r fsm.VolumeRecord) bool {
 		return r.Node == node && slices.ContainsFunc(group, func(key string) bool {
-			name, _, _ := fsm.ParseVolumeKey(key)
+			name, _, _ := appspec.ParseVolumeKey(key)
 			return r.Name() == name
 		})
 	})

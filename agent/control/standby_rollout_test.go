@@ -5,13 +5,14 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestFrequentStopsForCopiesLetAnUpdateEnd(t *testing.T) {
-	for scope, containers := range map[string]int{fsm.ScopeCluster: 1, fsm.ScopeReplica: 3} {
-		spec := backedUpSpec(scope, containers, fsm.Backup{Every: fsm.Duration(10 * time.Second), Quiesce: fsm.QuiesceStop}, "x")
+	for scope, containers := range map[string]int{appspec.ScopeCluster: 1, appspec.ScopeReplica: 3} {
+		spec := backedUpSpec(scope, containers, appspec.Backup{Every: appspec.Duration(10 * time.Second), Quiesce: appspec.QuiesceStop}, "x")
 		m := newStandbyModel(t, spec)
-		spec.Image, spec.Rollout.Steady = "y", fsm.Duration(time.Minute)
+		spec.Image, spec.Rollout.Steady = "y", appspec.Duration(time.Minute)
 		m.tryApply(fsm.PutService{Spec: spec})
 		m.run(10 * time.Minute)
 		if sv, _ := m.s.Service("db"); sv.Newest().Number != 2 || sv.Newest().Outcome != fsm.Good {
@@ -25,7 +26,7 @@ func TestFrequentStopsForCopiesLetAnUpdateEnd(t *testing.T) {
 }
 
 func TestUpdateThatCannotEndDoesNotEndCopies(t *testing.T) {
-	spec := backedUpSpec(fsm.ScopeReplica, 4, fsm.Backup{Every: fsm.Duration(10 * time.Second), Quiesce: fsm.QuiesceStop}, "x")
+	spec := backedUpSpec(appspec.ScopeReplica, 4, appspec.Backup{Every: appspec.Duration(10 * time.Second), Quiesce: appspec.QuiesceStop}, "x")
 	m := newStandbyModel(t, spec) // the fourth replica has no node
 	before := m.begun
 	m.run(10 * time.Minute)
@@ -35,8 +36,8 @@ func TestUpdateThatCannotEndDoesNotEndCopies(t *testing.T) {
 }
 
 func TestStandbyCopySurvivesATakeoverOfItsBackup(t *testing.T) {
-	m := newStandbyModel(t, backedUpSpec(fsm.ScopeCluster, 1, fsm.Backup{}, "x"))
-	m.tryApply(fsm.PutService{Spec: dataSpec("db", fsm.ScopeCluster, 1, "x")})
+	m := newStandbyModel(t, backedUpSpec(appspec.ScopeCluster, 1, appspec.Backup{}, "x"))
+	m.tryApply(fsm.PutService{Spec: dataSpec("db", appspec.ScopeCluster, 1, "x")})
 	m.run(3 * time.Second)
 	m.wantCopyOn("while another service may be applied", "x", "b")
 	m.run(time.Minute)

@@ -8,6 +8,7 @@ import (
 	"orch/agent/control/health"
 	"orch/agent/control/probe"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // This file explains why a new container has not passed its health check.
@@ -45,7 +46,7 @@ func lastingStartFailure(o health.History) fsm.CauseCode {
 }
 
 // startFailureReason describes the health check, its result, and the spec key that may be wrong.
-func startFailureReason(row fsm.Container, s fsm.Spec, o health.History) string {
+func startFailureReason(row fsm.Container, s appspec.Spec, o health.History) string {
 	switch {
 	case o.OnLoopback:
 		return loopbackReason(s)
@@ -59,11 +60,11 @@ func startFailureReason(row fsm.Container, s fsm.Spec, o health.History) string 
 
 	check := "TCP connection"
 	switch s.HealthType() {
-	case fsm.HealthCommand, fsm.HealthImage:
+	case appspec.HealthCommand, appspec.HealthImage:
 		return o.Reason
-	case fsm.HealthGRPC:
+	case appspec.HealthGRPC:
 		check = "gRPC health check"
-	case fsm.HealthHTTP:
+	case appspec.HealthHTTP:
 		check = "GET " + probe.WithoutQuery(s.Health.Path)
 		if o.Code == fsm.CauseHostRejected {
 			return o.Reason + "; set health.host to a name that the application accepts"
@@ -81,7 +82,7 @@ func startFailureReason(row fsm.Container, s fsm.Spec, o health.History) string 
 	}
 
 	reason := fmt.Sprintf("%s: %s; does it listen on container_port %d?", check, o.Reason, s.ContainerPort)
-	if s.Protocol == fsm.HTTP2 {
+	if s.Protocol == appspec.HTTP2 {
 		reason = strings.TrimSuffix(reason, "?") + ", and serve HTTP/2 there without TLS?"
 	}
 
@@ -90,7 +91,7 @@ func startFailureReason(row fsm.Container, s fsm.Spec, o health.History) string 
 
 // startTimeoutReason is the reason for restarting a container that has never been healthy.
 func startTimeoutReason(row fsm.Container, sv fsm.Service, o health.History) string {
-	reason := "not healthy within " + fsm.FormatDuration(health.StartTimeout(sv, row)) + " of starting"
+	reason := "not healthy within " + appspec.FormatDuration(health.StartTimeout(sv, row)) + " of starting"
 	if lastingStartFailure(o) == "" && o.Code != health.CauseRateLimited {
 		reason += " (raise health.start_timeout if it needs longer)"
 	}

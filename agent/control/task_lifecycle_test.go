@@ -7,6 +7,7 @@ import (
 
 	"orch/agent/control/health"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // beforeCluster runs the leader's plans against nodes that follow the desired state immediately,
@@ -15,20 +16,20 @@ type beforeCluster struct {
 	t    *testing.T
 	s    *fsm.State
 	now  int64
-	spec fsm.Spec
+	spec appspec.Spec
 }
 
 // newBeforeCluster has three nodes and the good revision 1 of service shop.
-func newBeforeCluster(t *testing.T, edit func(*fsm.Spec)) *beforeCluster {
+func newBeforeCluster(t *testing.T, edit func(*appspec.Spec)) *beforeCluster {
 	c := &beforeCluster{t: t, s: &fsm.State{}, now: 1e12,
-		spec: fsm.Spec{Name: "shop", Image: "shop:1", Before: []string{"migrate"}}.WithDefaults()}
+		spec: appspec.Spec{Name: "shop", Image: "shop:1", Before: []string{"migrate"}}.WithDefaults()}
 	edit(&c.spec)
 	c.apply(fsm.InitCluster{ClusterID: "c1", Level: fsm.TaskLevel})
 	for _, id := range []string{"a", "b", "c"} {
 		c.apply(fsm.PutNode{Node: fsm.Node{ID: id, Addr: id, APIAddr: "api-" + id, RaftAddr: "raft-" + id}})
 		c.apply(fsm.ReportVolumes{Node: id, Seen: c.s.Applied})
 	}
-	c.put(func(*fsm.Spec) {})
+	c.put(func(*appspec.Spec) {})
 	c.endTask(fsm.EndTask{Good: true})
 	c.wantOutcome(1, fsm.Good)
 	return c
@@ -47,7 +48,7 @@ func (c *beforeCluster) service() fsm.Service {
 	return sv
 }
 
-func (c *beforeCluster) put(edit func(*fsm.Spec)) {
+func (c *beforeCluster) put(edit func(*appspec.Spec)) {
 	edit(&c.spec)
 	c.apply(fsm.PutService{Spec: c.spec})
 	c.run(time.Minute)
@@ -116,9 +117,9 @@ func (c *beforeCluster) wantRunningTask(id uint64, attempt int) {
 	}
 }
 
-func noEdit(*fsm.Spec) {}
+func noEdit(*appspec.Spec) {}
 
-func nextImage(s *fsm.Spec) { s.Image += "1" }
+func nextImage(s *appspec.Spec) { s.Image += "1" }
 
 func TestOldVersionScalesAndMovesWhileBeforeRuns(t *testing.T) {
 	c := newBeforeCluster(t, noEdit)
@@ -137,10 +138,10 @@ func TestOldVersionScalesAndMovesWhileBeforeRuns(t *testing.T) {
 }
 
 func TestSingleWriterDoesNotStartDuringBefore(t *testing.T) {
-	for _, scope := range []string{fsm.ScopeCluster, fsm.ScopeReplica} {
-		c := newBeforeCluster(t, func(s *fsm.Spec) {
-			s.Volumes = []fsm.Volume{{Name: "data", Target: "/data", Scope: scope}}
-			if s.Scale.Max = 1; scope == fsm.ScopeReplica {
+	for _, scope := range []string{appspec.ScopeCluster, appspec.ScopeReplica} {
+		c := newBeforeCluster(t, func(s *appspec.Spec) {
+			s.Volumes = []appspec.Volume{{Name: "data", Target: "/data", Scope: scope}}
+			if s.Scale.Max = 1; scope == appspec.ScopeReplica {
 				s.Scale.Min, s.Scale.Max = 2, 2
 			}
 		})
@@ -149,7 +150,7 @@ func TestSingleWriterDoesNotStartDuringBefore(t *testing.T) {
 		c.apply(fsm.Drain{Row: first.Row()})
 		c.run(time.Minute)
 		c.wantRows(c.spec.Scale.Max-1, "shop:1")
-		c.put(func(s *fsm.Spec) { s.Image, s.Before = "shop:3", nil }) // the command is stopping now
+		c.put(func(s *appspec.Spec) { s.Image, s.Before = "shop:3", nil }) // the command is stopping now
 		c.wantRows(c.spec.Scale.Max-1, "shop:1")
 		c.endTask(fsm.EndTask{Canceled: true})
 		c.wantRows(c.spec.Scale.Max, "shop:3")
@@ -158,12 +159,12 @@ func TestSingleWriterDoesNotStartDuringBefore(t *testing.T) {
 
 func TestChangedBeforeRunsWithoutNewContainers(t *testing.T) {
 	c := newBeforeCluster(t, noEdit)
-	c.put(func(s *fsm.Spec) { s.Before = []string{"false"} })
+	c.put(func(s *appspec.Spec) { s.Before = []string{"false"} })
 	c.wantOutcome(2, fsm.Rolling)
 	c.endTask(fsm.EndTask{Reason: "exit code 1"})
 	c.wantOutcome(2, fsm.Failed)
 	c.wantOutcome(3, fsm.Good)
-	c.put(func(s *fsm.Spec) { s.Before = []string{"true"} })
+	c.put(func(s *appspec.Spec) { s.Before = []string{"true"} })
 	c.endTask(fsm.EndTask{Good: true})
 	c.wantOutcome(4, fsm.Good)
 	if rows := c.s.Rows("shop"); len(rows) != 1 || rows[0].Number != 1 || rows[0].Generation != 1 {
@@ -173,7 +174,7 @@ func TestChangedBeforeRunsWithoutNewContainers(t *testing.T) {
 
 func TestBeforeTimeoutFailsTheRollout(t *testing.T) {
 	c := newBeforeCluster(t, noEdit)
-	c.put(func(s *fsm.Spec) { s.Image, s.BeforeTimeout = "shop:2", fsm.Duration(90*time.Second) })
+	c.put(func(s *appspec.Spec) { s.Image, s.BeforeTimeout = "shop:2", appspec.Duration(90*time.Second) })
 	c.wantOutcome(2, fsm.Rolling)
 	c.run(time.Minute)
 	if r := c.wantOutcome(2, fsm.Failed); !strings.Contains(r.Reason, "before_timeout (1m30s)") {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const (
@@ -182,7 +183,7 @@ func (rp *repairPlanner) nodesRunningBuild(b buildKey) map[string]bool {
 }
 
 // pinnedReason returns why a row cannot move to another node, or "".
-func pinnedReason(v *fsm.State, s fsm.Spec, node string) string {
+func pinnedReason(v *fsm.State, s appspec.Spec, node string) string {
 	if !hasData(v, s) {
 		return ""
 	}

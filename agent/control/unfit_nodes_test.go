@@ -10,6 +10,7 @@ import (
 
 	"orch/agent/control/health"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // imageOnlyOn makes starts of image fail on every node but one.
@@ -88,7 +89,7 @@ func TestRowWithDataStaysOnUnfitNode(t *testing.T) {
 		_, stop := c.startLeader("b")
 		defer stop()
 		s := testSpec(1)
-		s.Volumes = []fsm.Volume{{Name: "db", Target: "/data"}}
+		s.Volumes = []appspec.Volume{{Name: "db", Target: "/data"}}
 		c.mustPropose(fsm.PutService{Spec: s})
 		hasReason := func(v *fsm.State) bool {
 			r := v.Rows("acts")
@@ -129,7 +130,7 @@ func TestServiceWaitsForDataOnLostNode(t *testing.T) {
 		ifLost string
 		max    int
 		moves  bool
-	}{{"", 1, false}, {"", 3, true}, {fsm.IfLostWait, 3, false}, {fsm.IfLostBegin, 1, true}} {
+	}{{"", 1, false}, {"", 3, true}, {appspec.IfLostWait, 3, false}, {appspec.IfLostBegin, 1, true}} {
 		t.Run(fmt.Sprintf("%q of %d", test.ifLost, test.max), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newFakeCluster(t, "a", "b", "c")
@@ -137,7 +138,7 @@ func TestServiceWaitsForDataOnLostNode(t *testing.T) {
 				_, stop := c.startLeader("b")
 				defer stop()
 				s := testSpec(1)
-				s.Scale.Max, s.Volumes = test.max, []fsm.Volume{{Name: "db", Target: "/data", IfLost: test.ifLost}}
+				s.Scale.Max, s.Volumes = test.max, []appspec.Volume{{Name: "db", Target: "/data", IfLost: test.ifLost}}
 				c.mustPropose(fsm.PutService{Spec: s})
 				c.waitUntil(2*time.Second, "healthy", healthyRows(1))
 				c.locked(func() { c.gossip["a"], c.apiDown["a"] = "dead", true })
@@ -183,7 +184,7 @@ func TestSingleContainerWithVolumeGetsNoStandIn(t *testing.T) {
 		_, stop := c.startLeader("b")
 		defer stop()
 		s := testSpec(1)
-		s.Scale.Max, s.Volumes = 1, []fsm.Volume{{Name: "db", Target: "/data"}}
+		s.Scale.Max, s.Volumes = 1, []appspec.Volume{{Name: "db", Target: "/data"}}
 		c.mustPropose(fsm.PutService{Spec: s})
 		c.waitUntil(2*time.Second, "healthy", healthyRows(1))
 		c.waitUntil(3*time.Second, "revision 1 is good", revisionIs(1, fsm.Good))
@@ -229,7 +230,7 @@ func TestNodeIsFitAgainAfterImageArrives(t *testing.T) {
 func TestFailureReasonSurvivesBackoff(t *testing.T) {
 	const now = int64(10_000_000)
 	s := testSpec(2)
-	s.Volumes = []fsm.Volume{{Name: "db", Target: "/data"}}
+	s.Volumes = []appspec.Volume{{Name: "db", Target: "/data"}}
 	row := fsm.Container{Service: "acts", Number: 1, Generation: 7, Node: "a", Port: 8000, Desired: fsm.Running,
 		Observed: fsm.Running, Since: now - 20_000, Failures: 6, Build: 1}
 	healthy := fsm.Container{Service: "acts", Number: 2, Generation: 1, Node: "b", Port: 8001, Status: true,
@@ -279,7 +280,7 @@ func TestPendingRowMovesWhenEngineIsDown(t *testing.T) {
 	if secondPlan := planHealth(moved, nil, now, 0); err != nil || len(secondPlan) != 0 {
 		t.Errorf("plan after the move = %+v, %v; want none", secondPlan, err)
 	}
-	v.Services[0].Spec.Volumes = []fsm.Volume{{Name: "db", Target: "/data"}}
+	v.Services[0].Spec.Volumes = []appspec.Volume{{Name: "db", Target: "/data"}}
 	plan := planHealth(v, nil, now, 0)
 	if len(plan) != 1 {
 		t.Fatalf("plan = %+v, want one action", plan)

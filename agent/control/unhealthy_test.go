@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // aloneLimit is how long a container may fail while another passes.
@@ -83,24 +84,24 @@ func (c *fakeCluster) wantRestarts(wantStopped int) {
 	}
 }
 
-func webSpec(replicas int) fsm.Spec {
+func webSpec(replicas int) appspec.Spec {
 	s := testSpec(replicas)
-	s.Health.Silence = fsm.Duration(30 * time.Second)
+	s.Health.Silence = appspec.Duration(30 * time.Second)
 	return s
 }
 
 // withHealthcheck gives a spec the check of a Compose file.
-func withHealthcheck(s fsm.Spec) fsm.Spec {
+func withHealthcheck(s appspec.Spec) appspec.Spec {
 	s.Health.Command = []string{"curl"}
-	s.Health.Interval = fsm.Duration(10 * time.Second)
+	s.Health.Interval = appspec.Duration(10 * time.Second)
 	s.Health.Failures = 3
-	s.Health.IgnoreAfter = fsm.Duration(time.Minute)
+	s.Health.IgnoreAfter = appspec.Duration(time.Minute)
 	return s
 }
 
-func stopFirstWebSpec() fsm.Spec {
+func stopFirstWebSpec() appspec.Spec {
 	s := webSpec(1)
-	s.Rollout.Order = fsm.StopFirst
+	s.Rollout.Order = appspec.StopFirst
 	return s
 }
 
@@ -117,7 +118,7 @@ func allPass(n int) func(*fsm.State) bool {
 
 func TestSharedFailureStopsNothing(t *testing.T) {
 	for name, tt := range map[string]struct {
-		spec   fsm.Spec
+		spec   appspec.Spec
 		status int
 	}{
 		"one":                  {webSpec(1), 503},
@@ -181,7 +182,7 @@ func TestLastContainerThatAnswersStays(t *testing.T) {
 }
 
 func TestContainerThatFailsAloneIsStoppedAndRestarted(t *testing.T) {
-	for _, spec := range []fsm.Spec{webSpec(3), withHealthcheck(webSpec(3))} {
+	for _, spec := range []appspec.Spec{webSpec(3), withHealthcheck(webSpec(3))} {
 		withRolledOutService(t, spec, func(c *fakeCluster, elect func(string)) {
 			before := mustRow(c.t, c, 1)
 			broken := c.net.container(rowAddr(before))
@@ -232,15 +233,15 @@ func TestContainerWithoutAStandInWaitsForItsDependency(t *testing.T) {
 	row := fsm.Container{Service: "acts", Status: true, WasHealthy: true, UnhealthySince: 100 * second}
 
 	for name, tt := range map[string]struct {
-		other   fsm.Spec
+		other   appspec.Spec
 		upSince int64
 		want    int64
 	}{
-		"up":                 {fsm.Spec{Project: "shop"}, 1, 130},
-		"down":               {fsm.Spec{Project: "shop"}, 0, 400},
-		"just back":          {fsm.Spec{Project: "shop"}, 160, 190},
-		"of another project": {fsm.Spec{Project: "blog"}, 0, 130},
-		"its own caller":     {fsm.Spec{Project: "shop", DependsOn: map[string]string{"acts": "started"}}, 0, 130},
+		"up":                 {appspec.Spec{Project: "shop"}, 1, 130},
+		"down":               {appspec.Spec{Project: "shop"}, 0, 400},
+		"just back":          {appspec.Spec{Project: "shop"}, 160, 190},
+		"of another project": {appspec.Spec{Project: "blog"}, 0, 130},
+		"its own caller":     {appspec.Spec{Project: "shop", DependsOn: map[string]string{"acts": "started"}}, 0, 130},
 	} {
 		db := fsm.Container{Service: "db", Desired: fsm.Running, Status: tt.upSince != 0, Since: tt.upSince * second}
 		v := &fsm.State{Services: []fsm.Service{web, {Name: "db", Spec: tt.other}},
@@ -304,7 +305,7 @@ func TestRateLimitSlowsChecksAndChangesNothing(t *testing.T) {
 
 func TestChecksOfAStartingContainerSlowDown(t *testing.T) {
 	s := webSpec(1)
-	s.Health.StartTimeout = fsm.Duration(10 * time.Minute)
+	s.Health.StartTimeout = appspec.Duration(10 * time.Minute)
 	s.Rollout.HealthyWithin = s.Health.StartTimeout
 	withRolledOutService(t, s, func(c *fakeCluster, _ func(string)) {
 		var checks atomic.Int64
@@ -347,7 +348,7 @@ func TestVersionOnTrialTakesNoContainerOutOfRotation(t *testing.T) {
 	s := webSpec(2)
 	withRolledOutService(t, s, func(c *fakeCluster, _ func(string)) {
 		c.failChecks(503, currentContainers())
-		s.Image, s.Rollout.Steady = "acts:2", fsm.Duration(20*time.Second)
+		s.Image, s.Rollout.Steady = "acts:2", appspec.Duration(20*time.Second)
 		c.mustPropose(fsm.PutService{Spec: s})
 
 		c.holdsFor(20*time.Second, "the old ones serve", firstGenerationsServe(2))
@@ -381,7 +382,7 @@ func TestDatabaseDoesNotWaitForTheSiteThatItBreaks(t *testing.T) {
 	db := fsm.Service{Name: "db", Spec: stopFirstWebSpec()}
 	db.Spec.Project = "shop"
 	v := &fsm.State{Nodes: []fsm.Node{{ID: "a"}},
-		Services: []fsm.Service{db, {Name: "web", Spec: fsm.Spec{Project: "shop"}}}}
+		Services: []fsm.Service{db, {Name: "web", Spec: appspec.Spec{Project: "shop"}}}}
 	for _, sv := range v.Services {
 		v.Containers = append(v.Containers, fsm.Container{Service: sv.Name, Node: "a", Desired: fsm.Running,
 			Status: true, WasHealthy: true, UnhealthySince: 1000})

@@ -9,6 +9,7 @@ import (
 
 	"orch/agent/control/health"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // An unresponsive container leaves the rotation while another serves, and returns unchanged when it
@@ -20,7 +21,7 @@ func TestBusyContainerIsReplacedOnlyAfterSilenceLimit(t *testing.T) {
 		_, stop := c.startLeader("a")
 		defer stop()
 		s := testSpec(1)
-		s.Health.Silence = fsm.Duration(20 * time.Second)
+		s.Health.Silence = appspec.Duration(20 * time.Second)
 		c.mustPropose(fsm.PutService{Spec: s})
 		c.waitUntil(2*time.Second, "one serves", healthyRows(1))
 		first := mustRow(t, c, 1)

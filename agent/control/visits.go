@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The proxies know whether a service responds to its visitors, and under which name. The leader asks them when
@@ -74,5 +75,5 @@ func isValidHostHeader(host string) bool {
 	if _, err := netip.ParseAddr(name); err == nil {
 		return true
 	}
-	return fsm.ValidHost(name) && !strings.HasPrefix(name, "*")
+	return appspec.ValidHost(name) && !strings.HasPrefix(name, "*")
 }

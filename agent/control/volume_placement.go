@@ -6,11 +6,12 @@ import (
 	"slices"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // placementRequest describes a container that needs a node.
 type placementRequest struct {
-	spec    fsm.Spec
+	spec    appspec.Spec
 	number  int
 	standIn bool   // it may exceed scale.per_node
 	except  string // the node that it is leaving
@@ -56,7 +57,7 @@ func (sr *scheduler) nodeFor(s placementRequest) (string, bool) {
 	}
 
 	for _, v := range s.spec.Volumes {
-		if scope := sr.view.ScopeOf(v); ok && (scope == fsm.ScopeCluster || scope == fsm.ScopeReplica) {
+		if scope := sr.view.ScopeOf(v); ok && (scope == appspec.ScopeCluster || scope == appspec.ScopeReplica) {
 			sr.claimed[v.Key(s.number)] = node
 		}
 	}
@@ -66,7 +67,7 @@ func (sr *scheduler) nodeFor(s placementRequest) (string, bool) {
 
 // volumeOwner returns the node that a container's volumes tie it to, or "" if there is none yet. ok
 // is false while the container cannot start anywhere.
-func (sr *scheduler) volumeOwner(spec fsm.Spec, number int) (owner string, ok bool) {
+func (sr *scheduler) volumeOwner(spec appspec.Spec, number int) (owner string, ok bool) {
 	if volumeObstacle(sr.view, spec, number) != "" {
 		return "", false
 	}
@@ -108,7 +109,7 @@ func (sr *scheduler) ownerOf(key string) string {
 }
 
 // volumeObstacle returns why a container's volumes keep it from starting on any node, or "".
-func volumeObstacle(v *fsm.State, spec fsm.Spec, number int) string {
+func volumeObstacle(v *fsm.State, spec appspec.Spec, number int) string {
 	var first fsm.VolumeRecord
 	for _, r := range v.VolumesOf(spec, number) {
 		switch {
@@ -137,7 +138,7 @@ func volumeObstacle(v *fsm.State, spec fsm.Spec, number int) string {
 		}
 
 		for _, x := range spec.Volumes {
-			if v.ScopeOf(x) != fsm.ScopeNode && stillMounts(v, sv, x.Name, x.Key(number)) {
+			if v.ScopeOf(x) != appspec.ScopeNode && stillMounts(v, sv, x.Name, x.Key(number)) {
 				return fmt.Sprintf("service %s, which is being deleted, still uses volume %s", sv.Name, x.Key(number))
 			}
 		}
@@ -198,13 +199,13 @@ func ownedElsewhere(v *fsm.State, records []fsm.VolumeRecord, node string) bool 
 }
 
 // hasData reports whether a spec has a volume that takes precedence over even placement.
-func hasData(v *fsm.State, spec fsm.Spec) bool {
-	return slices.ContainsFunc(spec.Volumes, func(x fsm.Volume) bool { return v.ScopeOf(x) != fsm.ScopeNode })
+func hasData(v *fsm.State, spec appspec.Spec) bool {
+	return slices.ContainsFunc(spec.Volumes, func(x appspec.Volume) bool { return v.ScopeOf(x) != appspec.ScopeNode })
 }
 
 // hasUnscoped reports whether a spec has a volume without a scope, which cannot move.
-func hasUnscoped(v *fsm.State, spec fsm.Spec) bool {
-	return slices.ContainsFunc(spec.Volumes, func(x fsm.Volume) bool { return v.ScopeOf(x) == "" })
+func hasUnscoped(v *fsm.State, spec appspec.Spec) bool {
+	return slices.ContainsFunc(spec.Volumes, func(x appspec.Volume) bool { return v.ScopeOf(x) == "" })
 }
 
 // pinningVolume returns the volume that a drain must not separate a row from, or "". A volume
@@ -235,7 +236,7 @@ func pinningVolume(v *fsm.State, sv fsm.Service, row fsm.Container) string {
 
 	for _, x := range sv.Spec.Volumes {
 		_, mounted := sv.SpecOf(row).Volume(x.Name)
-		hasUnscopedData := mounted && v.ScopeOf(x) == "" && x.IfLost != fsm.IfLostBegin
+		hasUnscopedData := mounted && v.ScopeOf(x) == "" && x.IfLost != appspec.IfLostBegin
 		if hasUnscopedData && (n.Rebooting || !runsElsewhere(v, row)) {
 			return x.Name
 		}
@@ -253,8 +254,8 @@ func runsElsewhere(v *fsm.State, row fsm.Container) bool {
 
 // persistentUnscopedVolume returns a volume of a spec that has no scope and whose data is not declared
 // disposable, or "".
-func persistentUnscopedVolume(v *fsm.State, spec fsm.Spec) string {
-	i := slices.IndexFunc(spec.Volumes, func(x fsm.Volume) bool { return v.ScopeOf(x) == "" && x.IfLost != fsm.IfLostBegin })
+func persistentUnscopedVolume(v *fsm.State, spec appspec.Spec) string {
+	i := slices.IndexFunc(spec.Volumes, func(x appspec.Volume) bool { return v.ScopeOf(x) == "" && x.IfLost != appspec.IfLostBegin })
 	if i < 0 {
 		return ""
 	}

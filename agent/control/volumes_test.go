@@ -11,6 +11,7 @@ import (
 
 	"orch/agent/control/health"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // volumeModel runs the leader's plans against model nodes with disks. A directory is modeled as its
@@ -27,7 +28,7 @@ type volumeModel struct {
 
 var dataNodes = []string{"a", "b", "c"}
 
-func newVolumeModel(t rapid.TB, shared bool, specs ...fsm.Spec) *volumeModel {
+func newVolumeModel(t rapid.TB, shared bool, specs ...appspec.Spec) *volumeModel {
 	w := &volumeModel{t: t, s: &fsm.State{}, now: 1e12, shared: shared, disks: map[nodeService]int{}, written: map[string]int{}, lagging: func() bool { return false }}
 	w.tryApply(fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel})
 	for _, id := range dataNodes {
@@ -48,10 +49,11 @@ func (m *volumeModel) lowerLevel(level int) {
 	}
 }
 
-func dataSpec(name, scope string, containers int, volumes ...string) fsm.Spec {
-	s := fsm.Spec{Name: name, Image: "x", Protocol: fsm.TCP, Scale: fsm.Scale{Min: containers, Max: containers}}
+func dataSpec(name, scope string, containers int, volumes ...string) appspec.Spec {
+	s := appspec.Spec{Name: name, Image: "x", Protocol: appspec.TCP,
+		Scale: appspec.Scale{Min: containers, Max: containers}}
 	for _, v := range volumes {
-		s.Volumes = append(s.Volumes, fsm.Volume{Name: v, Target: "/" + v, Scope: scope})
+		s.Volumes = append(s.Volumes, appspec.Volume{Name: v, Target: "/" + v, Scope: scope})
 	}
 	return s.WithDefaults()
 }
@@ -234,7 +236,7 @@ func (m *volumeModel) upcomingContains(text string) bool {
 }
 
 // randomEvent performs one random operator action or fault.
-func (m *volumeModel) randomEvent(t *rapid.T, specs []fsm.Spec) {
+func (m *volumeModel) randomEvent(t *rapid.T, specs []appspec.Spec) {
 	spec, node := specs[rapid.IntRange(0, len(specs)-1).Draw(t, "service")], rapid.SampledFrom(dataNodes).Draw(t, "node")
 	switch rapid.SampledFrom([]string{"update", "delete", "stop", "start", "drain", "undrain", "die",
 		"return", "crash", "move", "abort"}).Draw(t, "what") {
@@ -270,16 +272,16 @@ func (m *volumeModel) randomEvent(t *rapid.T, specs []fsm.Spec) {
 // Containers see all earlier writes across any operator actions and node faults. When the faults
 // end, every service runs again and a drained node becomes empty.
 func TestContainersAlwaysSeeTheirData(t *testing.T) {
-	migrating := dataSpec("db", fsm.ScopeCluster, 1, "db")
+	migrating := dataSpec("db", appspec.ScopeCluster, 1, "db")
 	migrating.Before = []string{"migrate"}
-	etcd := dataSpec("etcd", fsm.ScopeReplica, 3, "etcd")
+	etcd := dataSpec("etcd", appspec.ScopeReplica, 3, "etcd")
 	etcd.Scale.PerNode = 3 // so that a drain moves them
-	all := []fsm.Spec{
-		migrating, dataSpec("implied", "", 1, "logs"), dataSpec("backup", fsm.ScopeCluster, 1, "db", "logs"),
-		dataSpec("web", fsm.ScopeCluster, 2, "uploads"), etcd,
+	all := []appspec.Spec{
+		migrating, dataSpec("implied", "", 1, "logs"), dataSpec("backup", appspec.ScopeCluster, 1, "db", "logs"),
+		dataSpec("web", appspec.ScopeCluster, 2, "uploads"), etcd,
 	}
 	rapid.Check(t, func(t *rapid.T) {
-		var specs []fsm.Spec
+		var specs []appspec.Spec
 		for _, i := range rapid.SliceOfNDistinct(rapid.IntRange(0, len(all)-1), 1, 4, rapid.ID).Draw(t, "services") {
 			specs = append(specs, all[i])
 		}
@@ -304,7 +306,7 @@ func TestContainersAlwaysSeeTheirData(t *testing.T) {
 }
 
 func TestSingleWriterUpdateDoesNotWaitForConnections(t *testing.T) {
-	spec := dataSpec("db", fsm.ScopeCluster, 1, "db")
+	spec := dataSpec("db", appspec.ScopeCluster, 1, "db")
 	w := newVolumeModel(t, false, spec)
 	w.runUntil("it runs", w.settled)
 	spec.Image = "y"
@@ -332,7 +334,7 @@ func TestDrainKeepsContainerWhoseDataCannotMove(t *testing.T) {
 }
 
 func TestNodeLeavesOnlyAfterItsUnusedVolumes(t *testing.T) {
-	w := newVolumeModel(t, false, dataSpec("db", fsm.ScopeCluster, 1, "db"))
+	w := newVolumeModel(t, false, dataSpec("db", appspec.ScopeCluster, 1, "db"))
 	w.runUntil("it runs", w.settled)
 	owner := w.s.Volumes[0].Node
 	w.tryApply(fsm.RemoveService{Name: "db"})
@@ -351,7 +353,7 @@ func TestNodeLeavesOnlyAfterItsUnusedVolumes(t *testing.T) {
 }
 
 func TestLostVolumeStartsEmptyOnlyWhenAbandoned(t *testing.T) {
-	w := newVolumeModel(t, false, dataSpec("db", fsm.ScopeCluster, 1, "db"))
+	w := newVolumeModel(t, false, dataSpec("db", appspec.ScopeCluster, 1, "db"))
 	w.runUntil("it runs", w.settled)
 	w.setStatus("a", fsm.NodeDead)
 	w.now += 2 * reapAfter.Milliseconds()
@@ -371,7 +373,7 @@ func TestLostVolumeStartsEmptyOnlyWhenAbandoned(t *testing.T) {
 }
 
 func TestContainersSpreadAgainAfterUndrain(t *testing.T) {
-	for scope, shared := range map[string]bool{fsm.ScopeNode: false, fsm.ScopeCluster: true} {
+	for scope, shared := range map[string]bool{appspec.ScopeNode: false, appspec.ScopeCluster: true} {
 		w := newVolumeModel(t, shared, dataSpec("web", scope, 6, "cache"))
 		w.runUntil("it runs", w.settled)
 		w.drain("b", false)
@@ -382,10 +384,10 @@ func TestContainersSpreadAgainAfterUndrain(t *testing.T) {
 }
 
 func TestRenamedServiceWaitsForItsPredecessor(t *testing.T) {
-	w := newVolumeModel(t, false, dataSpec("db", fsm.ScopeCluster, 1, "db"))
+	w := newVolumeModel(t, false, dataSpec("db", appspec.ScopeCluster, 1, "db"))
 	w.runUntil("it runs", w.settled)
 	w.tryApply(fsm.RemoveService{Name: "db"})
-	w.tryApply(fsm.PutService{Spec: dataSpec("postgres", fsm.ScopeCluster, 1, "db")})
+	w.tryApply(fsm.PutService{Spec: dataSpec("postgres", appspec.ScopeCluster, 1, "db")})
 	w.runUntil("the new one runs", func() bool {
 		if len(w.s.Containers) > 1 {
 			t.Fatalf("two containers\n%s", w.dump())
@@ -395,15 +397,17 @@ func TestRenamedServiceWaitsForItsPredecessor(t *testing.T) {
 }
 
 func TestRenamedServiceWaitsWhateverItsScaleAndScope(t *testing.T) {
-	unscoped := func(name string) fsm.Spec {
+	unscoped := func(name string) appspec.Spec {
 		spec := dataSpec(name, "", 2, "db")
-		spec.Volumes[0].IfLost = fsm.IfLostWait
+		spec.Volumes[0].IfLost = appspec.IfLostWait
 		return spec
 	}
-	for name, specs := range map[string][2]fsm.Spec{
-		"more containers": {dataSpec("db", fsm.ScopeCluster, 1, "db"), dataSpec("postgres", fsm.ScopeCluster, 2, "db")},
-		"replicas":        {dataSpec("db", fsm.ScopeReplica, 2, "db"), dataSpec("postgres", fsm.ScopeReplica, 2, "db")},
-		"no scope":        {unscoped("db"), unscoped("postgres")},
+	for name, specs := range map[string][2]appspec.Spec{
+		"more containers": {dataSpec("db", appspec.ScopeCluster, 1, "db"),
+			dataSpec("postgres", appspec.ScopeCluster, 2, "db")},
+		"replicas": {dataSpec("db", appspec.ScopeReplica, 2, "db"),
+			dataSpec("postgres", appspec.ScopeReplica, 2, "db")},
+		"no scope": {unscoped("db"), unscoped("postgres")},
 	} {
 		w := newVolumeModel(t, false, specs[0])
 		w.runUntil("it runs", w.settled)
@@ -419,11 +423,11 @@ func TestRenamedServiceWaitsWhateverItsScaleAndScope(t *testing.T) {
 }
 
 func TestRenamedServiceWaitsForItsPredecessorsJob(t *testing.T) {
-	m := newJobModel(t, dataSpec("shop", fsm.ScopeCluster, 1, "data"), "* * * * *", 0)
+	m := newJobModel(t, dataSpec("shop", appspec.ScopeCluster, 1, "data"), "* * * * *", 0)
 	m.result = ""
 	m.wantStarts(time.Minute, "01T12:01")
 	m.tryApply(fsm.RemoveService{Name: "shop"})
-	m.tryApply(fsm.PutService{Spec: dataSpec("store", fsm.ScopeCluster, 1, "data")})
+	m.tryApply(fsm.PutService{Spec: dataSpec("store", appspec.ScopeCluster, 1, "data")})
 	m.volumeModel.run(120)
 	if len(m.s.Containers) > 0 {
 		t.Fatalf("want no container while the job writes to the volume\n%s", m.dump())

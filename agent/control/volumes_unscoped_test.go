@@ -5,11 +5,12 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // releasedSpec is what an earlier release stored for a spec file with a volume and no scale
 // section.
-func releasedSpec(name string) fsm.Spec {
+func releasedSpec(name string) appspec.Spec {
 	spec := dataSpec(name, "", 1, "data")
 	spec.Scale.Max = 10
 	return spec
@@ -82,7 +83,7 @@ func TestDrainOfAllDataNodesKeepsContainersInPlace(t *testing.T) {
 }
 
 func TestStalledMoveTargetDoesNotKeepServiceDown(t *testing.T) {
-	w := newVolumeModel(t, false, dataSpec("db", fsm.ScopeCluster, 1, "db"))
+	w := newVolumeModel(t, false, dataSpec("db", appspec.ScopeCluster, 1, "db"))
 	w.runUntil("it runs", w.settled)
 	w.tryApply(fsm.MoveVolume{Key: "db", Seen: w.s.Applied, To: "b"})
 	id := w.s.Volumes[0].Move.ID

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // A worker (fsm.Service.IsWorker) is replaced stop-first. It may need its whole grace period to finish a job, so it
@@ -86,7 +87,7 @@ func stoppingWorker(v *fsm.State, users []fsm.Container) string {
 		if row.Desired != fsm.Running {
 			sv, _ := v.Service(row.Service)
 			return fmt.Sprintf("%s/%d has up to %s to finish its work", row.Service, row.Number,
-				fsm.FormatDuration(sv.GraceOf(row)))
+				appspec.FormatDuration(sv.GraceOf(row)))
 		}
 	}
 	return ""
@@ -99,7 +100,8 @@ func stuckWorker(v *fsm.State, users []fsm.Container, now int64) string {
 		limit := sv.GraceOf(row) + freezeMargin
 
 		if row.Desired != fsm.Running && now-row.DrainDeadline >= limit.Milliseconds() {
-			return fmt.Sprintf("%s/%d has not stopped within %s", row.Service, row.Number, fsm.FormatDuration(limit))
+			return fmt.Sprintf("%s/%d has not stopped within %s", row.Service, row.Number,
+				appspec.FormatDuration(limit))
 		}
 	}
 	return ""

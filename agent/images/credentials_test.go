@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -31,7 +31,7 @@ func TestMissingCredentialHelperBlocksOnlyPrivateImages(t *testing.T) {
 	r.private.Store(true)
 	var err error
 	testutil.WaitFor(t, "the engine and the registry respond in time", func() bool {
-		_, err = n.Image(t.Context(), fsm.Spec{Name: "shop", Image: tag}.WithDefaults(), "")
+		_, err = n.Image(t.Context(), appspec.Spec{Name: "shop", Image: tag}.WithDefaults(), "")
 		return err != nil
 	})
 	if !strings.Contains(err.Error(), "docker-credential-missing") || !strings.Contains(err.Error(), "orchctl registry login") {

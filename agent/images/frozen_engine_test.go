@@ -11,24 +11,25 @@ import (
 	"orch/agent/api"
 	"orch/agent/runner/engine"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestFrozenEngineResolvesOnlyWhatTheStateKnows(t *testing.T) {
 	c := newImageCluster(t)
-	c.commit(fsm.PutService{Spec: fsm.Spec{Name: "shop", Image: "shop:1"}.WithDefaults(), ImageID: "a", Fingerprint: "1:aa"})
-	c.commit(fsm.PutService{Spec: fsm.Spec{Name: "blog", Image: "blog:1", Private: true}.WithDefaults()})
+	c.commit(fsm.PutService{Spec: appspec.Spec{Name: "shop", Image: "shop:1"}.WithDefaults(), ImageID: "a", Fingerprint: "1:aa"})
+	c.commit(fsm.PutService{Spec: appspec.Spec{Name: "blog", Image: "blog:1", Private: true}.WithDefaults()})
 	c.commit(fsm.KeepImage{Key: "1:bb", Name: "pushed:1"})
 
 	for name, tt := range map[string]struct {
-		spec    fsm.Spec
+		spec    appspec.Spec
 		refused bool
 	}{
-		"a new service":              {fsm.Spec{Name: "new", Image: "new:1"}, true},
-		"a new tag":                  {fsm.Spec{Name: "shop", Image: "shop:2"}, true},
-		"a name that was missing":    {fsm.Spec{Name: "blog", Image: "blog:1"}, true},
-		"pull: always":               {fsm.Spec{Name: "shop", Image: "shop:1", Pull: fsm.PullAlways}, true},
-		"the image of its service":   {fsm.Spec{Name: "shop", Image: "shop:1"}, false},
-		"an image that was uploaded": {fsm.Spec{Name: "new", Image: "pushed:1"}, false},
+		"a new service":              {appspec.Spec{Name: "new", Image: "new:1"}, true},
+		"a new tag":                  {appspec.Spec{Name: "shop", Image: "shop:2"}, true},
+		"a name that was missing":    {appspec.Spec{Name: "blog", Image: "blog:1"}, true},
+		"pull: always":               {appspec.Spec{Name: "shop", Image: "shop:1", Pull: appspec.PullAlways}, true},
+		"the image of its service":   {appspec.Spec{Name: "shop", Image: "shop:1"}, false},
+		"an image that was uploaded": {appspec.Spec{Name: "new", Image: "pushed:1"}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			// The engine never responds, and the look-up runs out of time as soon as it waits.

@@ -31,6 +31,7 @@ import (
 	"orch/agent/images/registry"
 	"orch/agent/runner/engine"
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -134,7 +135,7 @@ func (c *imageCluster) resolveImage(n *imageNode, image string) api.ResolvedImag
 	var m api.ResolvedImage
 	testutil.WaitFor(c.t, "the engine and the registry respond in time", func() bool {
 		var err error
-		if m, err = n.Image(c.t.Context(), fsm.Spec{Name: "shop", Image: image}.WithDefaults(), ""); err != nil {
+		if m, err = n.Image(c.t.Context(), appspec.Spec{Name: "shop", Image: image}.WithDefaults(), ""); err != nil {
 			c.t.Fatal(err)
 		}
 		return (m.Image != fsm.Image{} || m.Missing) && !strings.Contains(m.Note, "deadline exceeded")
@@ -146,7 +147,7 @@ func (c *imageCluster) resolveImage(n *imageNode, image string) api.ResolvedImag
 func (c *imageCluster) apply(n *imageNode, image string) fsm.Revision {
 	c.t.Helper()
 	m := c.resolveImage(n, image)
-	c.commit(fsm.PutService{Spec: fsm.Spec{Name: "shop", Image: image}.WithDefaults(), ImageID: m.ID, Fingerprint: m.Fingerprint, Digest: m.Digest})
+	c.commit(fsm.PutService{Spec: appspec.Spec{Name: "shop", Image: image}.WithDefaults(), ImageID: m.ID, Fingerprint: m.Fingerprint, Digest: m.Digest})
 	sv, _ := c.View().Service("shop")
 	c.waitForCopy(n, sv.Newest())
 	return sv.Newest()

@@ -10,6 +10,7 @@ import (
 	"orch/agent/images/registry"
 	"orch/agent/runner/engine"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The containerd image store gives a digest, which is also the ID, to pulled and built images
@@ -21,7 +22,8 @@ const actsRepository = registry.DockerHub + "/library/acts"
 // knownAsPulled reports whether the state shows that the spec's local image is not a new local
 // build: either the cluster got the same image from a registry, or the service got a later one under
 // that name. Without the second rule a tag left over from a 'docker pull' would roll a service back.
-func (s *Service) knownAsPulled(ctx context.Context, v *fsm.State, spec fsm.Spec, local engine.Image) (bool, error) {
+func (s *Service) knownAsPulled(ctx context.Context, v *fsm.State, spec appspec.Spec, local engine.Image) (bool,
+	error) {
 	// An image without a platform is one whose pull skipped layers.
 	if _, kept := v.Image(local.ID); kept || local.Platform == "" {
 		return true, nil
@@ -37,7 +39,7 @@ func (s *Service) knownAsPulled(ctx context.Context, v *fsm.State, spec fsm.Spec
 // fromRegistrySince returns when a service got the digest that it now has, or the zero time if it
 // does not have the spec's image from a registry. Other services do not count: they may use the
 // registry's image while this one uses a local image with the same name.
-func fromRegistrySince(v *fsm.State, spec fsm.Spec) time.Time {
+func fromRegistrySince(v *fsm.State, spec appspec.Spec) time.Time {
 	sv, ok := v.Service(spec.Name)
 	if !ok {
 		return time.Time{}
@@ -87,7 +89,7 @@ func (s *Service) digestIfPulled(ctx context.Context, image string, name registr
 
 // sameImageByID returns the ID and fingerprint under which a service already runs the image with
 // this digest. A service that started from a pulled image without its digest is then not restarted.
-func sameImageByID(v *fsm.State, spec fsm.Spec, digest string) (id, fingerprint string) {
+func sameImageByID(v *fsm.State, spec appspec.Spec, digest string) (id, fingerprint string) {
 	for _, sv := range trustedServices(v, spec) {
 		if r := sv.Newest(); r.Spec.Image == spec.Image && r.ImageID == digest {
 			return r.ImageID, r.Fingerprint

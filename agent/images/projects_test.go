@@ -13,12 +13,13 @@ import (
 	"orch/agent/images/imagestore"
 	"orch/agent/images/registry"
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/testutil"
 )
 
-func projectSpec(project, name, image string) fsm.Spec {
-	return fsm.Spec{Name: project + "-" + name, Project: project, Image: image, Private: true,
-		Separated: fsm.Separated{Services: map[string]string{name: project + "-" + name}}}.WithDefaults()
+func projectSpec(project, name, image string) appspec.Spec {
+	return appspec.Spec{Name: project + "-" + name, Project: project, Image: image, Private: true,
+		Separated: appspec.Separated{Services: map[string]string{name: project + "-" + name}}}.WithDefaults()
 }
 
 func TestIsolatedProjectDoesNotChooseAnothersDigest(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 	"orch/agent/images/registry"
 	"orch/agent/runner/engine"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Timeouts for the queries to the engine and the registry when a spec is applied.
@@ -31,7 +32,7 @@ var digestRE = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
 
 // Image resolves a spec's image name to an ID, a fingerprint and a digest. If the engine is down,
 // only an image that the state knows is accepted.
-func (s *Service) Image(ctx context.Context, spec fsm.Spec, digest string) (resolved api.ResolvedImage, err error) {
+func (s *Service) Image(ctx context.Context, spec appspec.Spec, digest string) (resolved api.ResolvedImage, err error) {
 	if s.docker == nil {
 		return resolved, nil
 	}
@@ -50,7 +51,7 @@ func (s *Service) Image(ctx context.Context, spec fsm.Spec, digest string) (reso
 		pushed = true
 	}
 
-	knownWithoutEngine := cmp.Or(name.Digest, digest) != "" || (pushed && spec.Pull != fsm.PullAlways)
+	knownWithoutEngine := cmp.Or(name.Digest, digest) != "" || (pushed && spec.Pull != appspec.PullAlways)
 	needsEngine := v.AtLevel() < 5 || !knownWithoutEngine
 	pingTimeout := imageTimeout
 	if needsEngine && !canKeepImage(v, spec) {
@@ -100,9 +101,9 @@ func (s *Service) Image(ctx context.Context, spec fsm.Spec, digest string) (reso
 		}
 
 		mayHaveBeenPulled := containerd && !pushed && own.ID != ""
-		mayQueryRegistry := s.useRegistries && spec.Pull != fsm.PullNever
+		mayQueryRegistry := s.useRegistries && spec.Pull != appspec.PullNever
 		switch {
-		case !ok || spec.Pull == fsm.PullAlways:
+		case !ok || spec.Pull == appspec.PullAlways:
 			digest, err = s.resolveDigest(ctx, v, spec, name, local.Digest, &resolved)
 		case !mayHaveBeenPulled || !mayQueryRegistry:
 			return api.ResolvedImage{Image: own, Note: note, BuiltAt: builtAt}, nil
@@ -148,7 +149,7 @@ func (s *Service) inspectLocal(
 // lookupFailed is the result of Image if the engine did not describe the image. If the engine is down,
 // a service keeps the image that it has under that name. A new name is refused, because nobody could
 // tell whether its image has to be pushed.
-func (s *Service) lookupFailed(v *fsm.State, spec fsm.Spec, engineUp bool, err error) (api.ResolvedImage, error) {
+func (s *Service) lookupFailed(v *fsm.State, spec appspec.Spec, engineUp bool, err error) (api.ResolvedImage, error) {
 	s.log.Warn("failed to inspect the image", "image", spec.Image, "reason", err)
 	note := fmt.Sprintf("the container engine of %s did not describe image %s: %v", s.node, spec.Image, err)
 	if engineUp || !canKeepImage(v, spec) {
@@ -158,14 +159,14 @@ func (s *Service) lookupFailed(v *fsm.State, spec fsm.Spec, engineUp bool, err e
 }
 
 // canKeepImage reports whether the spec's service has an image under the spec's name, and may stay on it.
-func canKeepImage(v *fsm.State, spec fsm.Spec) bool {
+func canKeepImage(v *fsm.State, spec appspec.Spec) bool {
 	sv, _ := v.Service(spec.Name)
 	wasResolved := sv.Newest().ImageKey() != "" || sv.Newest().ImageID != ""
-	return usesImageName(v, spec) && wasResolved && spec.Pull != fsm.PullAlways
+	return usesImageName(v, spec) && wasResolved && spec.Pull != appspec.PullAlways
 }
 
 // usesImageName reports whether the spec's service already exists with the same image name.
-func usesImageName(v *fsm.State, spec fsm.Spec) bool {
+func usesImageName(v *fsm.State, spec appspec.Spec) bool {
 	sv, ok := v.Service(spec.Name)
 	return ok && !sv.Removing && sv.Spec.Image == spec.Image
 }
@@ -199,7 +200,8 @@ func (s *Service) ImageVolumes(ctx context.Context, name string, image api.Resol
 
 // clusterImage returns the image if it belongs to the cluster: it was pushed, or built or loaded on
 // a node. No registry is queried for such a name.
-func (s *Service) clusterImage(v *fsm.State, spec fsm.Spec, local engine.Image) (i fsm.Image, note string, ok bool) {
+func (s *Service) clusterImage(v *fsm.State, spec appspec.Spec, local engine.Image) (i fsm.Image, note string,
+	ok bool) {
 	name, builtLocally := spec.Image, local.ID != "" && local.Digest == ""
 	if own, ok := v.ProjectImage(spec.Project, name); ok {
 		return fsm.Image{Fingerprint: own.Key}, "", true
@@ -231,7 +233,7 @@ func (s *Service) clusterImage(v *fsm.State, spec fsm.Spec, local engine.Image) 
 
 // trustedServices returns the services whose images may decide what a spec's image name means: those of
 // its project if that is isolated, and then those that are in no isolated project.
-func trustedServices(v *fsm.State, spec fsm.Spec) []fsm.Service {
+func trustedServices(v *fsm.State, spec appspec.Spec) []fsm.Service {
 	services := slices.DeleteFunc(slices.Clone(v.Services), func(sv fsm.Service) bool { return v.IsIsolated(sv.Spec.Project) })
 	if v.IsIsolated(spec.Project) {
 		return append(v.ProjectServices(spec.Project), services...)
@@ -240,7 +242,7 @@ func trustedServices(v *fsm.State, spec fsm.Spec) []fsm.Service {
 }
 
 // previousDigest returns the digest that a spec's image name has in its service, or else in a trusted one.
-func previousDigest(v *fsm.State, spec fsm.Spec) (digest string) {
+func previousDigest(v *fsm.State, spec appspec.Spec) (digest string) {
 	inProject := false
 	for _, sv := range trustedServices(v, spec) {
 		switch r := sv.Newest(); {
@@ -291,13 +293,13 @@ func imageByKey(v *fsm.State, digits string) (api.ResolvedImage, error) {
 // resolveDigest resolves a name at its registry, according to the spec's pull policy. If the
 // registry does not respond, the name keeps its previous digest, and result says so. Rejected
 // credentials are an error, because otherwise a deployment would succeed with the old image.
-func (s *Service) resolveDigest(ctx context.Context, v *fsm.State, spec fsm.Spec, name registry.Name, localDigest string,
+func (s *Service) resolveDigest(ctx context.Context, v *fsm.State, spec appspec.Spec, name registry.Name, localDigest string,
 	result *api.ResolvedImage) (digest string, err error) {
 	known := cmp.Or(previousDigest(v, spec), localDigest)
 	switch {
-	case spec.Pull == fsm.PullNever: // identified by content, so no registry is queried later either
+	case spec.Pull == appspec.PullNever: // identified by content, so no registry is queried later either
 		return "", nil
-	case !s.useRegistries && spec.Pull != fsm.PullAlways:
+	case !s.useRegistries && spec.Pull != appspec.PullAlways:
 		return known, nil
 	}
 
@@ -321,7 +323,7 @@ func (s *Service) resolveDigest(ctx context.Context, v *fsm.State, spec fsm.Spec
 	switch {
 	case err == nil:
 		return digest, nil
-	case spec.Pull == fsm.PullAlways:
+	case spec.Pull == appspec.PullAlways:
 		return "", fmt.Errorf("%w: %w; or set 'pull: missing' to continue with the image that the cluster has", api.ErrBadRequest, err)
 	// For an image that is new to the cluster, a refusal may only mean that the registry does not
 	// have it. Unless a password was rejected, the plan goes on and offers a push.

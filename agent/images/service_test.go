@@ -6,12 +6,13 @@ import (
 
 	"orch/agent/runner/engine"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // An image that was pushed, or built or loaded on a node, belongs to the cluster.
 func TestClusterImagesNeedNoRegistry(t *testing.T) {
 	revision := func(image, fingerprint, digest string) fsm.Service {
-		return fsm.Service{Name: "shop", Revisions: []fsm.Revision{{Number: 1, Build: 1, Spec: fsm.Spec{Image: image}, ImageID: "i1", Fingerprint: fingerprint, Digest: digest}}}
+		return fsm.Service{Name: "shop", Revisions: []fsm.Revision{{Number: 1, Build: 1, Spec: appspec.Spec{Image: image}, ImageID: "i1", Fingerprint: fingerprint, Digest: digest}}}
 	}
 	pushed := &fsm.State{Images: []fsm.KeptImage{{Key: "1:pushed", Name: "shop:7", Pushed: []string{"shop:7"}}}}
 	for what, c := range map[string]struct {
@@ -31,7 +32,7 @@ func TestClusterImagesNeedNoRegistry(t *testing.T) {
 		"pushed, and pulled here": {v: pushed, local: engine.Image{ID: "i2", Fingerprint: "1:f2", Digest: "sha256:d2"},
 			want: fsm.Image{Fingerprint: "1:pushed"}, own: true},
 	} {
-		got, note, own := (&Service{node: "n1"}).clusterImage(c.v, fsm.Spec{Image: "shop:7"}, c.local)
+		got, note, own := (&Service{node: "n1"}).clusterImage(c.v, appspec.Spec{Image: "shop:7"}, c.local)
 		if got != c.want || own != c.own || !strings.Contains(note, c.note) || (note == "") != (c.note == "") {
 			t.Errorf("%s: %+v, %q, %v; want %+v", what, got, note, own, c)
 		}

@@ -13,6 +13,7 @@ import (
 
 	"orch/agent/runner/engine"
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -94,7 +95,7 @@ func TestSlowRegistryIsNotReadAsDown(t *testing.T) {
 	c := newImageCluster(t)
 	n := c.addNode("n1", testutil.SelectedEngine())
 	r := startRegistry(t)
-	spec := fsm.Spec{Name: "shop", Image: r.host + "/shop:1"}.WithDefaults()
+	spec := appspec.Spec{Name: "shop", Image: r.host + "/shop:1"}.WithDefaults()
 	c.commit(fsm.PutService{Spec: spec, Digest: r.publish(t, spec.Image, withRandomLayer(t, nil))})
 	s, fault := relayEngine(t, n)
 	r.Close()

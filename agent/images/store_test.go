@@ -18,6 +18,7 @@ import (
 	"orch/agent/images/imagestore"
 	"orch/agent/images/registry"
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -104,7 +105,7 @@ func TestPulledImageWithoutDigestIsNotRestarted(t *testing.T) {
 	c := newImageCluster(t)
 	n := c.addNode("n1", testutil.ContainerdStore)
 	r := startRegistry(t)
-	spec := fsm.Spec{Name: "shop", Image: r.host + "/shop:latest"}.WithDefaults()
+	spec := appspec.Spec{Name: "shop", Image: r.host + "/shop:latest"}.WithDefaults()
 	digest := r.publish(t, spec.Image, withRandomLayer(t, nil))
 	c.commit(fsm.PutService{Spec: spec, ImageID: digest, Fingerprint: "1:f1"})
 	sv, _ := c.View().Service("shop")
@@ -200,7 +201,7 @@ func TestRejectedPasswordFailsApply(t *testing.T) {
 		var err error
 		testutil.WaitFor(t, "the engine and the registry respond in time", func() bool {
 			var m api.ResolvedImage
-			m, err = n.Image(t.Context(), fsm.Spec{Name: "shop", Image: tc.image}.WithDefaults(), "")
+			m, err = n.Image(t.Context(), appspec.Spec{Name: "shop", Image: tc.image}.WithDefaults(), "")
 			return err != nil || m.Note != "" && !strings.Contains(m.Note, "deadline exceeded")
 		})
 		if !errors.Is(err, api.ErrBadRequest) || !errors.Is(err, api.ErrRegistryAccess) || !strings.Contains(err.Error(), "orchctl registry login "+r.host) {
@@ -227,7 +228,7 @@ func TestLocalImageIsNotReplacedForAnotherService(t *testing.T) {
 	want := c.apply(n, tag).Fingerprint
 	tagged := time.Now().UnixMilli()
 	testutil.WaitFor(t, "the next millisecond", func() bool { return time.Now().UnixMilli() > tagged })
-	c.commit(fsm.PutService{Spec: fsm.Spec{Name: "other", Image: tag, Pull: fsm.PullAlways, Hosts: []string{"other.example"}}.WithDefaults(), Digest: digest})
+	c.commit(fsm.PutService{Spec: appspec.Spec{Name: "other", Image: tag, Pull: appspec.PullAlways, Hosts: []string{"other.example"}}.WithDefaults(), Digest: digest})
 	if m := c.resolveImage(n, tag); m.Digest != "" || m.Fingerprint != want {
 		t.Errorf("after another service got the registry's image: %+v, want the local image %s", m, want)
 	}

@@ -5,18 +5,19 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestForwardingHeadersDoNotCrossIsolation(t *testing.T) {
 	wikiService := func(name string) fsm.Command {
-		return fsm.PutService{Spec: fsm.Spec{
-			Name: "wiki-" + name, Project: "wiki", Private: true, DefaultsLevel: fsm.ComposeLevel,
-			Separated: fsm.Separated{Services: map[string]string{name: "wiki-" + name}},
+		return fsm.PutService{Spec: appspec.Spec{
+			Name: "wiki-" + name, Project: "wiki", Private: true, DefaultsLevel: appspec.ComposeLevel,
+			Separated: appspec.Separated{Services: map[string]string{name: "wiki-" + name}},
 		}}
 	}
 	n := restartedNetwork(t, twoProjectState(t,
 		fsm.PutProject{Name: "wiki", Isolated: true}, wikiService("web"),
-		fsm.PutService{Spec: fsm.Spec{Name: "mail", Project: "blog", Private: true, SharedWith: []string{"wiki"}}},
+		fsm.PutService{Spec: appspec.Spec{Name: "mail", Project: "blog", Private: true, SharedWith: []string{"wiki"}}},
 	))
 
 	const ofWiki, host = "172.16.6.2", "127.0.0.1"

@@ -11,6 +11,7 @@ import (
 	"orch/agent/network/discovery"
 	"orch/agent/network/dns"
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/proxy"
 )
 
@@ -79,7 +80,7 @@ func discoveryServices(v *fsm.State) []discovery.Service {
 	out := make([]discovery.Service, 0, len(v.Services))
 	for _, s := range v.Services {
 		x := discovery.Service{Name: s.Name, Number: s.Inside, Ports: []int{s.Spec.ContainerPort}, Replicas: s.ReplicaAddresses}
-		if s.Spec.Protocol != fsm.TCP && s.Spec.ContainerPort != 80 {
+		if s.Spec.Protocol != appspec.TCP && s.Spec.ContainerPort != 80 {
 			x.Ports = append(x.Ports, 80)
 		}
 		for _, r := range s.Revisions { // containers of an older revision may still need their DNS server

@@ -10,6 +10,7 @@ import (
 	"orch/agent/network/firewall"
 	"orch/agent/runner/engine"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // isolation returns what the firewall enforces of fsm.State.MayCall, or nil if no project is isolated.
@@ -52,7 +53,7 @@ func isolationOf(v *fsm.State, self string, networks map[string]engine.Network, 
 	for _, project := range slices.Sorted(maps.Keys(networks)) {
 		network := networks[project]
 		if p, _ := v.Project(project); p.IsPreview() && !p.Preview.Rehearsal {
-			allowed[project] = append(allowed[project], allowed[fsm.PreviewsPrefix+p.Preview.Parent]...)
+			allowed[project] = append(allowed[project], allowed[appspec.PreviewsPrefix+p.Preview.Parent]...)
 		}
 		iso.Callers = append(iso.Callers, firewall.Caller{Bridge: network.Bridge, Subnet: network.Subnet, All: callsAll(project), Services: allowed[project]})
 	}

@@ -11,11 +11,12 @@ import (
 
 	"orch/agent/runner/engine"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
-func stagingSpec(name string) fsm.Spec {
-	return fsm.Spec{Name: "staging-" + name, Project: "staging", Private: true, DefaultsLevel: fsm.ComposeLevel,
-		Separated: fsm.Separated{Services: map[string]string{name: "staging-" + name}}}
+func stagingSpec(name string) appspec.Spec {
+	return appspec.Spec{Name: "staging-" + name, Project: "staging", Private: true, DefaultsLevel: appspec.ComposeLevel,
+		Separated: appspec.Separated{Services: map[string]string{name: "staging-" + name}}}
 }
 
 // stagingCommands add an isolated project with db and web, and a service without a project.
@@ -24,8 +25,9 @@ func stagingCommands() []fsm.Command {
 	db.Aliases, db.SharedWith = []string{"pg"}, []string{"blog"}
 	return []fsm.Command{
 		fsm.PutProject{Name: "staging", Isolated: true}, fsm.PutService{Spec: stagingSpec("web")}, fsm.PutService{Spec: db},
-		fsm.PutService{Spec: fsm.Spec{Name: "tool", Private: true}},
-		fsm.PutService{Spec: fsm.Spec{Name: "mail", Project: "blog", Private: true, SharedWith: []string{"staging"}}},
+		fsm.PutService{Spec: appspec.Spec{Name: "tool", Private: true}},
+		fsm.PutService{Spec: appspec.Spec{Name: "mail", Project: "blog", Private: true,
+			SharedWith: []string{"staging"}}},
 		fsm.DefineNames{Project: "shop", Names: []string{"mysql", "my_db"}},
 	}
 }
@@ -85,11 +87,12 @@ func TestFirewallGetsWhatMayCallAllows(t *testing.T) {
 }
 
 func TestFirewallIgnoresAnEntryThatIsOlderThanThePreview(t *testing.T) {
-	web := fsm.Spec{Name: "wiki-pr-web", Project: "wiki-pr", Private: true,
-		Separated: fsm.Separated{Services: map[string]string{"web": "wiki-pr-web"}}}
+	web := appspec.Spec{Name: "wiki-pr-web", Project: "wiki-pr", Private: true,
+		Separated: appspec.Separated{Services: map[string]string{"web": "wiki-pr-web"}}}
 	v := twoProjectState(t,
 		fsm.PutProject{Name: "wiki", Settings: fsm.ProjectSettings{Previews: fsm.PreviewSettings{Domain: "pre.example"}}},
-		fsm.PutService{Spec: fsm.Spec{Name: "mail", Project: "blog", Private: true, SharedWith: []string{"wiki-pr"}}},
+		fsm.PutService{Spec: appspec.Spec{Name: "mail", Project: "blog", Private: true,
+			SharedWith: []string{"wiki-pr"}}},
 		fsm.PutPreview{Parent: "wiki", Name: "pr"}, fsm.PutService{Spec: web})
 	address := func(number int) netip.Addr { return netip.AddrFrom4([4]byte{169, 254, 32, byte(number)}) }
 	iso := isolationOf(v, "n1", map[string]engine.Network{"wiki-pr": {Bridge: "docker0-ac1000"}}, address)

@@ -10,11 +10,12 @@ import (
 	"orch/agent/network/discovery"
 	"orch/agent/network/dns"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // ContainerDNS returns the DNS servers, search domains and hosts entries for a container, or
 // nothing without service discovery.
-func (n *Network) ContainerDNS(spec fsm.Spec) (servers, search, hosts []string) {
+func (n *Network) ContainerDNS(spec appspec.Spec) (servers, search, hosts []string) {
 	if !n.Discovery.Block().IsValid() {
 		return nil, nil, nil
 	}
@@ -38,7 +39,7 @@ func (n *Network) resolve(server, client netip.Addr, name string) (netip.Addr, b
 // hasOwnResolver reports whether a service's containers get a DNS server of their own, which tells
 // their queries from those of other projects. Its project may get aliases at any time.
 func hasOwnResolver(v *fsm.State, sv fsm.Service) bool {
-	return v.AtLevel() >= fsm.ComposeLevel && slices.ContainsFunc(sv.Revisions, func(r fsm.Revision) bool { return r.Spec.Project != "" })
+	return v.AtLevel() >= appspec.ComposeLevel && slices.ContainsFunc(sv.Revisions, func(r fsm.Revision) bool { return r.Spec.Project != "" })
 }
 
 // nodeNames decides what names mean in the containers of one node.
@@ -49,7 +50,7 @@ type nodeNames struct {
 }
 
 // resolver returns the address of the DNS server for a container.
-func (nn nodeNames) resolver(spec fsm.Spec) netip.Addr {
+func (nn nodeNames) resolver(spec appspec.Spec) netip.Addr {
 	sv, _ := nn.view.Service(spec.Name)
 	if a := nn.discovery.Address(sv.Inside); a.IsValid() && hasOwnResolver(nn.view, sv) {
 		return a
@@ -59,7 +60,7 @@ func (nn nodeNames) resolver(spec fsm.Spec) netip.Addr {
 
 // allHosts returns a container's /etc/hosts. Whether it may call another project can change, so such
 // names are left to DNS if either project is isolated.
-func (nn nodeNames) allHosts(spec fsm.Spec) []string {
+func (nn nodeNames) allHosts(spec appspec.Spec) []string {
 	if sv, _ := nn.view.Service(spec.Name); nn.view.IsIsolated(sv.Spec.Project) {
 		spec.Project = sv.Spec.Project // an old revision may be from before an adoption
 	}
@@ -80,7 +81,7 @@ func (nn nodeNames) allHosts(spec fsm.Spec) []string {
 
 // hosts returns the entries for a container's /etc/hosts: the services and its project's aliases.
 // Other projects' aliases are left to DNS, because they may become ambiguous.
-func (nn nodeNames) hosts(spec fsm.Spec) []string {
+func (nn nodeNames) hosts(spec appspec.Spec) []string {
 	overrides := map[string]string{}
 	for _, sv := range nn.view.Services {
 		for _, alias := range sv.Spec.Aliases {
@@ -99,7 +100,7 @@ func (nn nodeNames) hosts(spec fsm.Spec) []string {
 
 // omittedHosts returns the names that must not be in a container's /etc/hosts. Their forms with the
 // zone stay there.
-func (nn nodeNames) omittedHosts(spec fsm.Spec, overrides map[string]string) map[string]bool {
+func (nn nodeNames) omittedHosts(spec appspec.Spec, overrides map[string]string) map[string]bool {
 	omitted := map[string]bool{}
 	if spec.HostnameIsOwnName() {
 		omitted[strings.ToLower(spec.Hostname)] = true // the engine adds it, with the container's address
@@ -133,7 +134,7 @@ func (nn nodeNames) omittedHosts(spec fsm.Spec, overrides map[string]string) map
 func (nn nodeNames) resolveIn(project string, server, client netip.Addr, name string) (addr netip.Addr, found bool, refusedBy string) {
 	from, ownResolver := nn.clientSpec(server, client)
 	if project != "" && from.Project != project { // it has asked another project's server
-		from, server = fsm.Spec{Project: project}, nn.discovery.DNSAddress()
+		from, server = appspec.Spec{Project: project}, nn.discovery.DNSAddress()
 	}
 	if ownResolver && from.HostnameIsOwnName() && slices.Contains(from.OwnNames(), name) && client.Is4() {
 		return client, true, ""
@@ -150,7 +151,7 @@ func (nn nodeNames) resolveIn(project string, server, client netip.Addr, name st
 }
 
 // find returns the address that a name has in a container of the spec from, in whichever project.
-func (nn nodeNames) find(from fsm.Spec, server netip.Addr, name string) (netip.Addr, bool) {
+func (nn nodeNames) find(from appspec.Spec, server netip.Addr, name string) (netip.Addr, bool) {
 	if number := nn.view.ReplicaAddress(from, name); number != 0 {
 		return nn.discovery.Address(number), true
 	}
@@ -166,7 +167,7 @@ func (nn nodeNames) find(from fsm.Spec, server netip.Addr, name string) (netip.A
 // clientSpec returns the spec of the service whose container sent a query. On the node's shared
 // server, it recognizes containers that were created before their service had its own by their
 // addresses. Other clients get the zero spec, which has no project.
-func (nn nodeNames) clientSpec(server, client netip.Addr) (spec fsm.Spec, ownResolver bool) {
+func (nn nodeNames) clientSpec(server, client netip.Addr) (spec appspec.Spec, ownResolver bool) {
 	for i := range nn.view.Services {
 		if sv := &nn.view.Services[i]; nn.discovery.Address(sv.Inside) == server {
 			return sv.Spec, true
@@ -179,5 +180,5 @@ func (nn nodeNames) clientSpec(server, client netip.Addr) (spec fsm.Spec, ownRes
 			return sv.Spec, false
 		}
 	}
-	return fsm.Spec{}, false
+	return appspec.Spec{}, false
 }

@@ -10,6 +10,7 @@ import (
 
 	"orch/agent/network/discovery"
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -24,10 +25,10 @@ func twoProjectState(t *testing.T, commands ...fsm.Command) *fsm.State {
 	}
 	apply(fsm.InitCluster{ClusterID: "c", Level: fsm.NewestLevel})
 	apply(fsm.PutNode{Node: fsm.Node{ID: "n1", RaftAddr: "r", APIAddr: "a"}})
-	for _, s := range []fsm.Spec{
+	for _, s := range []appspec.Spec{
 		{Name: "cache", Project: "blog"},
 		{Name: "mysql", Project: "blog", Aliases: []string{"my_db"}},
-		{Name: "client", Project: "shop", DefaultsLevel: fsm.ComposeLevel},
+		{Name: "client", Project: "shop", DefaultsLevel: appspec.ComposeLevel},
 		{Name: "redis", Project: "shop", Hostname: "redis", Aliases: []string{"cache", "kv.example.com"}},
 	} {
 		s.Private = true

@@ -13,6 +13,7 @@ import (
 	"orch/agent/cluster/datadir"
 	"orch/agent/runner/engine"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // engineWithDuplicates has the networks extra and wiki under one name, which Docker 25 and later cannot have.
@@ -66,7 +67,7 @@ func TestUnusedDuplicateOfANetworkIsRemoved(t *testing.T) {
 }
 
 func TestSweepRecordsTheDuplicateThatIsInUse(t *testing.T) {
-	v := twoProjectState(t, fsm.PutService{Spec: fsm.Spec{Name: "pages", Project: "wiki", Private: true}})
+	v := twoProjectState(t, fsm.PutService{Spec: appspec.Spec{Name: "pages", Project: "wiki", Private: true}})
 	v.Projects = []fsm.Project{{Name: "wiki", Isolated: true}} // so that it needs a network
 	n := restartedNetwork(t, v)
 	n.member = &cluster.Member{Identity: datadir.NewIdentityStore(nil, nil)}

@@ -12,6 +12,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/network/discovery"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // publishedPorts asks the proxy about its TLS port, which stays open after the last certificate is
@@ -53,13 +54,13 @@ func withoutUnstarted(v *fsm.State, ports []discovery.PublishedPort) []discovery
 		sv, _ := v.Service(p.Service)
 		started := slices.ContainsFunc(sv.Revisions, func(r fsm.Revision) bool { return r.Outcome == fsm.Good }) ||
 			slices.ContainsFunc(v.Rows(sv.Name), func(c fsm.Container) bool { return c.Proven || c.Observed == fsm.Running })
-		return !started && p.Blocked == nil && (p.Container != 0 || sv.Spec.Protocol == fsm.TCP)
+		return !started && p.Blocked == nil && (p.Container != 0 || sv.Spec.Protocol == appspec.TCP)
 	})
 }
 
 // heldByContainer reports whether a container of this host has the port. The nodes of one host share
 // its loopback address.
-func heldByContainer(v *fsm.State, self string, p fsm.PublishedPort) bool {
+func heldByContainer(v *fsm.State, self string, p appspec.PublishedPort) bool {
 	for i := range v.Containers {
 		if c := &v.Containers[i]; c.Port == p.Public {
 			n, _ := v.Node(c.Node)

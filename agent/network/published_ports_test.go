@@ -9,11 +9,12 @@ import (
 
 	"orch/agent/network/discovery"
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/fixture"
 )
 
 // withService returns the state of NewStore with one more service.
-func withService(t *testing.T, spec fsm.Spec) *fsm.State {
+func withService(t *testing.T, spec appspec.Spec) *fsm.State {
 	t.Helper()
 	v := *fixture.NewStore(t).View()
 	v.Services = append(slices.Clone(v.Services), fsm.Service{Name: spec.Name, Inside: 9, Spec: spec.WithDefaults()})
@@ -21,13 +22,13 @@ func withService(t *testing.T, spec fsm.Spec) *fsm.State {
 }
 
 func TestPublishedPortsOfNode(t *testing.T) {
-	v := withService(t, fsm.Spec{Name: "web", Image: "web", ContainerPort: 3000, Ports: []fsm.PublishedPort{
+	v := withService(t, appspec.Spec{Name: "web", Image: "web", ContainerPort: 3000, Ports: []appspec.PublishedPort{
 		{Public: 8000, Container: 3000}, // a container on n1 has it
 		{Public: 8001, Container: 3000}, // a container on n2 has it
 		{Public: 443, Container: 443},
 		{Public: 80, Container: 81},
-		{Public: 7483, Container: 22, Address: fsm.LoopbackAddress},
-		{Public: 8080, Container: 22, Address: fsm.LoopbackAddress},
+		{Public: 7483, Container: 22, Address: appspec.LoopbackAddress},
+		{Public: 8080, Container: 22, Address: appspec.LoopbackAddress},
 	}})
 	c := Config{NodeID: "n2", ProxyAddr: "10.0.0.2:80", TLSAddr: "10.0.0.2:443", MetricsAddr: "127.0.0.1:7483"}
 	ports := publishedPorts(v, c, false)
@@ -56,8 +57,8 @@ func TestPublishedPortsOfNode(t *testing.T) {
 
 func TestUnreadyAddresses(t *testing.T) {
 	address := func(int) netip.Addr { return netip.MustParseAddr("169.254.32.10") }
-	for want, spec := range map[string]fsm.Spec{
-		"[169.254.32.10:5432]":                  {Protocol: fsm.TCP, ContainerPort: 5432},
+	for want, spec := range map[string]appspec.Spec{
+		"[169.254.32.10:5432]":                  {Protocol: appspec.TCP, ContainerPort: 5432},
 		"[169.254.32.10:8000 169.254.32.10:80]": {Project: "shop", Private: true},
 		"[]":                                    {Private: true},
 	} {

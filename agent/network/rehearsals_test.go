@@ -11,6 +11,7 @@ import (
 	"orch/agent/network/firewall"
 	"orch/agent/runner/engine"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 var (
@@ -20,11 +21,12 @@ var (
 
 // rehearsalCommands add the project wiki, which may call all, and its rehearsal wiki-r.
 func rehearsalCommands() []fsm.Command {
-	web := func(project string) fsm.Spec {
-		return fsm.Spec{Name: project + "-web", Project: project, Private: true,
-			Separated: fsm.Separated{Services: map[string]string{"web": project + "-web"}}}
+	web := func(project string) appspec.Spec {
+		return appspec.Spec{Name: project + "-web", Project: project, Private: true,
+			Separated: appspec.Separated{Services: map[string]string{"web": project + "-web"}}}
 	}
-	mail := fsm.Spec{Name: "mail", Project: "blog", Private: true, SharedWith: []string{fsm.PreviewsPrefix + "wiki"}}
+	mail := appspec.Spec{Name: "mail", Project: "blog", Private: true,
+		SharedWith: []string{appspec.PreviewsPrefix + "wiki"}}
 	return []fsm.Command{
 		fsm.PutProject{Name: "wiki", Isolated: true, Settings: fsm.ProjectSettings{CallAll: true}},
 		fsm.PutService{Spec: web("wiki")}, fsm.PutService{Spec: mail},

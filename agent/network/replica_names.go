@@ -6,11 +6,12 @@ import (
 
 	"orch/agent/network/discovery"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // replicaHosts returns the names of replicas for a container's /etc/hosts. Those of other projects
 // are left to DNS if that works, because the container's own project may still take them.
-func (nn nodeNames) replicaHosts(spec fsm.Spec) (hosts []string) {
+func (nn nodeNames) replicaHosts(spec appspec.Spec) (hosts []string) {
 	for _, sv := range nn.view.Services {
 		if len(sv.ReplicaAddresses) == 0 || (sv.Spec.Project != spec.Project && nn.discovery.ServesDNS()) {
 			continue
@@ -49,7 +50,7 @@ func ReplicaNameNotes(v *fsm.State) (notes []fsm.CodedNote) {
 				Message: fmt.Sprintf("service %s: the name %s leads to another service; its replica is %[2]s.%[1]s.%[3]s",
 					sv.Name, name, discovery.Zone)})
 		}
-		if v.AtLevel() >= fsm.BackupLevel && sv.Spec.HasScope(fsm.ScopeReplica) && len(sv.ReplicaAddresses) < sv.Decision.Desired {
+		if v.AtLevel() >= fsm.BackupLevel && sv.Spec.HasScope(appspec.ScopeReplica) && len(sv.ReplicaAddresses) < sv.Decision.Desired {
 			notes = append(notes, fsm.CodedNote{Code: "replica-without-name", Subjects: []fsm.Cause{{Service: sv.Name}},
 				Message: fmt.Sprintf("service %s: some replicas have no name, because services and replicas use all %d addresses: "+
 					"remove a service, and apply this one again", sv.Name, fsm.MaxServiceAddress)})

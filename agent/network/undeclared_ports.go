@@ -15,6 +15,7 @@ import (
 	"orch/agent/network/discovery"
 	"orch/agent/network/firewall"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // portRedirect maintains the firewall rules that lead the undeclared ports of the service addresses
@@ -72,7 +73,7 @@ func unreadyAddrs(v *fsm.State, address func(number int) netip.Addr) (out []neti
 		}
 		switch a := address(s.Inside); {
 		case !a.IsValid() || s.Asleep || len(v.ReadyRows(s)) > 0:
-		case s.Spec.Protocol == fsm.TCP:
+		case s.Spec.Protocol == appspec.TCP:
 			out = append(out, netip.AddrPortFrom(a, uint16(s.Spec.ContainerPort)))
 		case s.Spec.Project != "":
 			out = append(out, netip.AddrPortFrom(a, uint16(s.Spec.ContainerPort)), netip.AddrPortFrom(a, 80))

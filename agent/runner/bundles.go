@@ -7,14 +7,14 @@ import (
 	"path/filepath"
 
 	"orch/agent/lib/disk"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // copyBundles gives a container that is about to start its own copy of each bundle, beside its
 // files, and adds their mounts to its spec. An existing copy is kept, because the engine may adopt
 // a running container that has it mounted. Copies are not synced, which would slow down every start, so
 // one from an earlier boot is never used.
-func (w *Worker) copyBundles(ctx context.Context, spec *Spec, bundles []fsm.Bundle) error {
+func (w *Worker) copyBundles(ctx context.Context, spec *Spec, bundles []appspec.Bundle) error {
 	dir := filepath.Join(w.cfg.FilesDir, spec.Name)
 	for i, b := range bundles {
 		if err := os.MkdirAll(dir, 0o700); err != nil {

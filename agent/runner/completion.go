@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Many servers exit with code 0 on SIGTERM, so the code alone does not show that a container has
@@ -32,7 +33,7 @@ const (
 
 // completes reports whether such an exit counts as the completion of a spec's container. In doubt,
 // a service that runs once is not run twice, and any other is restarted because it may be a server.
-func (c exitCause) completes(spec fsm.Spec) bool {
+func (c exitCause) completes(spec appspec.Spec) bool {
 	if !spec.MayComplete() {
 		return false
 	}

@@ -7,16 +7,17 @@ import (
 
 	"orch/agent/runner"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // withCompletingService runs f once acts/1 is running, with a spec that edit has changed.
-func withCompletingService(t *testing.T, edit func(*fsm.Spec), f func(h *testNode)) {
+func withCompletingService(t *testing.T, edit func(*appspec.Spec), f func(h *testNode)) {
 	dir := t.TempDir()
 	withTestNode(t, func(h *testNode) {
-		spec := fsm.Spec{Name: "acts", Image: "acts:1"}
+		spec := appspec.Spec{Name: "acts", Image: "acts:1"}
 		edit(&spec)
 		h.crashLogDir = dir
-		h.apply(fsm.SetLevel{Level: fsm.ComposeLevel, Seen: h.index})
+		h.apply(fsm.SetLevel{Level: appspec.ComposeLevel, Seen: h.index})
 		h.apply(fsm.PutService{Spec: spec.WithDefaults()})
 		h.start()
 		h.advance(soon)
@@ -27,8 +28,8 @@ func withCompletingService(t *testing.T, edit func(*fsm.Spec), f func(h *testNod
 	})
 }
 
-func runOnce(s *fsm.Spec)   { s.RunOnce = true }
-func onFailure(s *fsm.Spec) { s.Restart = fsm.RestartOnFailure }
+func runOnce(s *appspec.Spec)   { s.RunOnce = true }
+func onFailure(s *appspec.Spec) { s.Restart = appspec.RestartOnFailure }
 
 // outcome says what the state records about the exit of acts/1.
 func (tn *testNode) outcome() string {
@@ -84,7 +85,7 @@ func TestExitCodeZeroCompletesOnlyWithoutSignal(t *testing.T) {
 			h.setLeader(true)
 		}, "completed", "completed"},
 	} {
-		check := func(edit func(*fsm.Spec), want string) {
+		check := func(edit func(*appspec.Spec), want string) {
 			t.Run(name, func(t *testing.T) {
 				withCompletingService(t, edit, func(h *testNode) {
 					c.do(h)

@@ -10,6 +10,7 @@ import (
 
 	"orch/agent/runner"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestPortConflictIsReported(t *testing.T) {
@@ -101,8 +102,8 @@ func TestFailedStartIsReportedOnce(t *testing.T) {
 
 func TestVolumeNameWithSlashesIsRejected(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
-		h.apply(fsm.PutService{Spec: fsm.Spec{Name: "evil", Image: "acts:1",
-			Volumes: []fsm.Volume{{Name: "../../etc", Target: "/etc"}}}.WithDefaults()})
+		h.apply(fsm.PutService{Spec: appspec.Spec{Name: "evil", Image: "acts:1",
+			Volumes: []appspec.Volume{{Name: "../../etc", Target: "/etc"}}}.WithDefaults()})
 		h.apply(fsm.Place{Service: "evil", Number: 1, Node: "n1", Port: 8000})
 		h.start()
 		h.advance(soon)

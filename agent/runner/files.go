@@ -12,13 +12,13 @@ import (
 	"strconv"
 	"strings"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // writeFiles writes the files of a container that is about to start, and adds their mounts to its
 // spec. Their directory is named after the container and is not accessible to other users of the
 // host.
-func (w *Worker) writeFiles(spec *Spec, files []fsm.File) error {
+func (w *Worker) writeFiles(spec *Spec, files []appspec.File) error {
 	if len(files) == 0 {
 		return nil
 	}
@@ -37,7 +37,7 @@ func (w *Worker) writeFiles(spec *Spec, files []fsm.File) error {
 }
 
 // writeFile writes one file. If it cannot set the owner, it leaves that to the engine.
-func writeFile(spec *Spec, path string, f fsm.File) error {
+func writeFile(spec *Spec, path string, f appspec.File) error {
 	content, err := f.Bytes()
 	if err != nil {
 		return err

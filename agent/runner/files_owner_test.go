@@ -6,21 +6,21 @@ import (
 	"slices"
 	"testing"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestWriteFileLeavesOwnershipToEngine(t *testing.T) {
 	for name, tc := range map[string]struct {
 		user string
-		file fsm.File
+		file appspec.File
 		want []OwnedFile
 	}{
-		"plain":                {"", fsm.File{}, nil},
-		"secret":               {"", fsm.File{Secret: true}, []OwnedFile{{Mode: 0o400, UnlessRoot: true}}},
-		"secret, of root":      {"0:0", fsm.File{Secret: true}, nil},
-		"user by name":         {"app", fsm.File{Executable: true}, []OwnedFile{{Mode: 0o500, UnlessRoot: true}}},
-		"mode":                 {"", fsm.File{Mode: "0640", Executable: true}, []OwnedFile{{Mode: 0o640}}},
-		"mode, user by number": {"1000:1000", fsm.File{Mode: "0440"}, []OwnedFile{{Mode: 0o440}}},
+		"plain":                {"", appspec.File{}, nil},
+		"secret":               {"", appspec.File{Secret: true}, []OwnedFile{{Mode: 0o400, UnlessRoot: true}}},
+		"secret, of root":      {"0:0", appspec.File{Secret: true}, nil},
+		"user by name":         {"app", appspec.File{Executable: true}, []OwnedFile{{Mode: 0o500, UnlessRoot: true}}},
+		"mode":                 {"", appspec.File{Mode: "0640", Executable: true}, []OwnedFile{{Mode: 0o640}}},
+		"mode, user by number": {"1000:1000", appspec.File{Mode: "0440"}, []OwnedFile{{Mode: 0o440}}},
 	} {
 		spec, path := Spec{User: tc.user}, filepath.Join(t.TempDir(), "0")
 		tc.file.Content = "text"

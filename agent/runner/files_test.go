@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The files are inaccessible to other users of the host, and secrets are decrypted for the
@@ -21,8 +22,8 @@ func TestFilesAreCreatedAndRemovedWithContainer(t *testing.T) {
 			}
 		}
 		h.apply(fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20})
-		s := fsm.Spec{Name: "acts", Image: "acts:1", Files: []fsm.File{
-			{Target: "/etc/app.conf", Content: "a = 1\n"}, {Target: "/run/key", Content: "sealed:31", Secret: true}, {Target: "/start", Content: "AP8=", Encoding: fsm.Base64, Executable: true},
+		s := appspec.Spec{Name: "acts", Image: "acts:1", Files: []appspec.File{
+			{Target: "/etc/app.conf", Content: "a = 1\n"}, {Target: "/run/key", Content: "sealed:31", Secret: true}, {Target: "/start", Content: "AP8=", Encoding: appspec.Base64, Executable: true},
 		}}.WithDefaults()
 		h.apply(fsm.PutService{Spec: s})
 		h.place(1, "n1", 8000)
@@ -63,6 +64,6 @@ func TestFilesAreCreatedAndRemovedWithContainer(t *testing.T) {
 }
 
 // fakeReveal stands in for decryption with the cluster's key.
-func fakeReveal(s fsm.Spec) (fsm.Spec, error) {
+func fakeReveal(s appspec.Spec) (appspec.Spec, error) {
 	return s.MapSecrets(func(_, _, v string) (string, error) { return "opened " + strings.TrimPrefix(v, "sealed:"), nil })
 }

@@ -9,6 +9,7 @@ import (
 
 	"orch/agent/runner"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // fakeGuard is the Pauser and Watchdog of a test node, whose containers all mount the volume data.
@@ -252,8 +253,9 @@ func TestNothingStartsWithoutALease(t *testing.T) {
 		h.wantRow(1, fsm.Stopped, "exited: the lease expired")
 		h.relaunch(1, "n1", 8001)
 		h.apply(fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20})
-		h.apply(fsm.PutService{Spec: fsm.Spec{Name: "shop", Image: "acts:1", Before: []string{"migrate"}, Private: true,
-			Volumes: []fsm.Volume{{Name: "orders", Target: "/data", Scope: fsm.ScopeNode}}}.WithDefaults()})
+		h.apply(fsm.PutService{Spec: appspec.Spec{Name: "shop", Image: "acts:1", Before: []string{"migrate"},
+			Private: true,
+			Volumes: []appspec.Volume{{Name: "orders", Target: "/data", Scope: appspec.ScopeNode}}}.WithDefaults()})
 		h.apply(fsm.BeginTask{Service: "shop", Build: 1, Node: "n1"})
 		h.advance(time.Minute)
 		if h.starts() != 1 {

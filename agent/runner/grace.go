@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // labelVolumes lists the volumes of a container, which may outlive its service.
@@ -70,7 +71,7 @@ func killReason(sv fsm.Service, grace time.Duration) string {
 		key = "stop_grace_period"
 	}
 	return fmt.Sprintf("killed, because it did not exit within %s of its stop signal: raise %s, or handle the signal",
-		fsm.FormatDuration(grace), key)
+		appspec.FormatDuration(grace), key)
 }
 
 // stop gives a container its stop signal and grace period, and removes it.
@@ -98,7 +99,7 @@ func (w *Worker) stop(ctx context.Context, c Container, grace time.Duration) (ki
 }
 
 // volumeNames returns the value of labelVolumes.
-func volumeNames(s fsm.Spec) string {
+func volumeNames(s appspec.Spec) string {
 	var names []string
 	for _, v := range s.Volumes {
 		names = append(names, v.Name)
@@ -108,8 +109,8 @@ func volumeNames(s fsm.Spec) string {
 
 // mayShareVolume reports whether an orphan could still write to a volume of a spec. The others must not hold it up for
 // their grace period.
-func mayShareVolume(orphan Container, s fsm.Spec) bool {
+func mayShareVolume(orphan Container, s appspec.Spec) bool {
 	names, labeled := orphan.Labels[labelVolumes]
-	isMounted := func(v fsm.Volume) bool { return slices.Contains(strings.Fields(names), v.Name) }
+	isMounted := func(v appspec.Volume) bool { return slices.Contains(strings.Fields(names), v.Name) }
 	return !labeled || slices.ContainsFunc(s.Volumes, isMounted)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // withStubbornContainer runs f on a node on which acts/1 runs with a grace period of a minute, and ignores its signal.
@@ -14,7 +15,7 @@ func withStubbornContainer(t *testing.T, f func(h *testNode)) {
 	withTestNode(t, func(h *testNode) {
 		h.apply(fsm.SetLevel{Level: fsm.NewestLevel, Seen: h.View().Applied})
 		sv, _ := h.View().Service("acts")
-		sv.Spec.Grace, sv.Spec.Volumes = fsm.Duration(time.Minute), nil
+		sv.Spec.Grace, sv.Spec.Volumes = appspec.Duration(time.Minute), nil
 		h.apply(fsm.PutService{Spec: sv.Spec})
 
 		h.place(1, "n1", 8000)
@@ -79,7 +80,7 @@ func TestOrphanHoldsUpOnlyTheUsersOfItsVolumes(t *testing.T) {
 			h.apply(fsm.Drain{Row: h.row(1).Row()})
 			h.apply(fsm.Forget{Row: h.row(1).Row()})
 
-			db := fsm.Spec{Name: "db", Image: "acts:1", Volumes: []fsm.Volume{{Name: volume, Target: "/data", IfLost: "wait"}}}
+			db := appspec.Spec{Name: "db", Image: "acts:1", Volumes: []appspec.Volume{{Name: volume, Target: "/data", IfLost: "wait"}}}
 			h.apply(fsm.PutService{Spec: db.WithDefaults()})
 			h.apply(fsm.Place{Service: "db", Number: 1, Node: "n1", Port: 8001})
 			h.advance(5 * time.Second)

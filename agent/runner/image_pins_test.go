@@ -9,6 +9,7 @@ import (
 	"orch/agent/lib/backoff"
 	"orch/agent/runner"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // startPinnedUpdate runs acts/1, and asks it to stop for a new image. Creating a pin takes pinTime.
@@ -39,7 +40,7 @@ func startPinnedUpdate(h *testNode, order string, pinTime time.Duration) {
 }
 
 func deployImage(h *testNode, image, order string) {
-	spec := fsm.Spec{Name: "acts", Image: image, Rollout: fsm.Rollout{Order: order}}
+	spec := appspec.Spec{Name: "acts", Image: image, Rollout: appspec.Rollout{Order: order}}
 	h.apply(fsm.PutService{Spec: spec.WithDefaults(), Fingerprint: image})
 	h.apply(fsm.HaveImage{Node: "n1", Key: image, Has: true})
 }
@@ -63,7 +64,7 @@ func wantPins(h *testNode, want int) {
 
 func TestImagesArePinnedThroughStopFirstUpdate(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
-		startPinnedUpdate(h, fsm.StopFirst, 2*time.Second)
+		startPinnedUpdate(h, appspec.StopFirst, 2*time.Second)
 		old := h.containerName(1)
 
 		h.advance(time.Second)
@@ -76,7 +77,7 @@ func TestImagesArePinnedThroughStopFirstUpdate(t *testing.T) {
 		endRollout(h)
 		h.wantContainers(h.containerName(1) + "=running")
 
-		deployImage(h, "acts:4", fsm.StopFirst)
+		deployImage(h, "acts:4", appspec.StopFirst)
 		h.advance(5 * time.Second)
 		wantPins(h, 2)
 	})
@@ -84,7 +85,7 @@ func TestImagesArePinnedThroughStopFirstUpdate(t *testing.T) {
 
 func TestNextDaemonKeepsAndRemovesPins(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
-		startPinnedUpdate(h, fsm.StopFirst, time.Second)
+		startPinnedUpdate(h, appspec.StopFirst, time.Second)
 		h.advance(time.Minute)
 
 		h.stop()
@@ -98,7 +99,7 @@ func TestNextDaemonKeepsAndRemovesPins(t *testing.T) {
 }
 
 func TestUpdateGoesOnWithoutPins(t *testing.T) {
-	for order, pinTime := range map[string]time.Duration{fsm.StopFirst: time.Hour, "": time.Second} {
+	for order, pinTime := range map[string]time.Duration{appspec.StopFirst: time.Hour, "": time.Second} {
 		withTestNode(t, func(h *testNode) {
 			startPinnedUpdate(h, order, pinTime)
 			h.advance(20 * time.Second)

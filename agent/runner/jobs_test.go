@@ -10,11 +10,13 @@ import (
 
 	"orch/agent/runner"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
-func jobSpec(image string, timeout time.Duration) fsm.Spec {
-	job := fsm.Job{Schedule: "@daily", Command: []string{"backup", "--all"}, Timeout: fsm.Duration(timeout)}
-	return fsm.Spec{Name: "shop", Image: image, Private: true, Jobs: map[string]fsm.Job{"backup": job}}.WithDefaults()
+func jobSpec(image string, timeout time.Duration) appspec.Spec {
+	job := appspec.Job{Schedule: "@daily", Command: []string{"backup", "--all"}, Timeout: appspec.Duration(timeout)}
+	return appspec.Spec{Name: "shop", Image: image, Private: true,
+		Jobs: map[string]appspec.Job{"backup": job}}.WithDefaults()
 }
 
 // withJob runs f with a pending run of shop/backup on the node, whose worker has not been started.

@@ -9,6 +9,7 @@ import (
 
 	"orch/agent/runner"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // countingEngine counts the containers in all listings.
@@ -27,7 +28,7 @@ func (e *countingEngine) List(ctx context.Context, labels map[string]string) ([]
 func (tn *testNode) placeNeighbors(count int) {
 	for i := range count {
 		name := fmt.Sprint("web", i)
-		tn.apply(fsm.PutService{Spec: fsm.Spec{Name: name, Image: "acts:1"}.WithDefaults()})
+		tn.apply(fsm.PutService{Spec: appspec.Spec{Name: name, Image: "acts:1"}.WithDefaults()})
 		tn.apply(fsm.Place{Service: name, Number: 1, Node: "n1", Port: 8100 + i, Reason: "test"})
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"orch/agent/runner"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // For any other path, the row's reason names the missing flag.
@@ -13,7 +14,7 @@ func TestOnlyAllowedHostPathsAreMounted(t *testing.T) {
 	for source, allowed := range map[string]bool{"/srv/pictures": true, "/srv/pictures/private": false, "/srv": false} {
 		withTestNode(t, func(h *testNode) {
 			h.apply(fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20})
-			s := fsm.Spec{Name: "acts", Image: "acts:1", Mounts: []fsm.Mount{{Source: source, Target: "/a"}}}.WithDefaults()
+			s := appspec.Spec{Name: "acts", Image: "acts:1", Mounts: []appspec.Mount{{Source: source, Target: "/a"}}}.WithDefaults()
 			h.apply(fsm.PutService{Spec: s})
 			h.place(1, "n1", 8000)
 			spy := &spyEngine{fakeEngine: h.engine}

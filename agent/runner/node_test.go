@@ -15,6 +15,7 @@ import (
 
 	"orch/agent/runner"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -60,9 +61,9 @@ func withTestNode(t *testing.T, f func(h *testNode)) {
 		for _, id := range []string{"n1", "n2"} {
 			h.apply(fsm.PutNode{Node: fsm.Node{ID: id, Addr: "127.0.0.1", APIAddr: id + ":1", RaftAddr: id + ":2"}})
 		}
-		h.apply(fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "acts:1",
+		h.apply(fsm.PutService{Spec: appspec.Spec{Name: "acts", Image: "acts:1",
 			Env:  map[string]string{"B": "2", "A": "1", "C": "http://${ORCH_PROXY}/x", "ORCH_NODE": "liar"},
-			User: "1000:1000", Volumes: []fsm.Volume{{Name: "data", Target: "/data"}}}.WithDefaults()})
+			User: "1000:1000", Volumes: []appspec.Volume{{Name: "data", Target: "/data"}}}.WithDefaults()})
 		defer func() { h.stop() }()
 		f(h)
 	})

@@ -8,6 +8,7 @@ import (
 
 	"orch/agent/runner"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The user's command runs in a container that is configured like the service's, and no pass removes
@@ -17,8 +18,8 @@ func TestOneOffContainerSurvivesReconciliation(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		h.filesDir = dir
 		h.apply(fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20})
-		h.apply(fsm.PutService{Spec: fsm.Spec{Name: "shop", Image: "acts:1", Env: map[string]string{"A": "1"},
-			Private: true, Files: []fsm.File{{Target: "/etc/a", Content: "b"}}}.WithDefaults()})
+		h.apply(fsm.PutService{Spec: appspec.Spec{Name: "shop", Image: "acts:1", Env: map[string]string{"A": "1"},
+			Private: true, Files: []appspec.File{{Target: "/etc/a", Content: "b"}}}.WithDefaults()})
 		h.apply(fsm.Place{Service: "shop", Number: 1, Node: "n1", Port: 8000})
 		h.start()
 		h.advance(time.Second)

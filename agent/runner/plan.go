@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // actionVerb is the purpose of an action, as it appears in logs and metrics.
@@ -47,7 +48,7 @@ type planInput struct {
 	level       int           // of the state
 	now         time.Time
 
-	spec   fsm.Spec             // of the row's build
+	spec   appspec.Spec         // of the row's build
 	causes map[string]exitCause // of the containers that have exited with code 0, by ID
 }
 

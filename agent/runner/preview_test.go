@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestPreviewWithoutAMemoryLimitGetsOne(t *testing.T) {
@@ -12,8 +13,8 @@ func TestPreviewWithoutAMemoryLimitGetsOne(t *testing.T) {
 		h.apply(fsm.SetLevel{Level: fsm.ProjectLevel, Seen: h.index})
 		h.apply(fsm.PutProject{Name: "shop", Settings: fsm.ProjectSettings{Previews: fsm.PreviewSettings{Domain: "preview.example"}}})
 		h.apply(fsm.PutPreview{Parent: "shop", Name: "a", Expires: 1 << 50})
-		h.apply(fsm.PutService{Spec: fsm.Spec{Name: "shop-a-web", Project: "shop-a", Image: "acts:1", Private: true, Scale: fsm.Scale{Max: 1},
-			Separated: fsm.Separated{Services: map[string]string{"web": "shop-a-web"}}, Resources: fsm.Resources{MemoryMiB: fsm.Unlimited}}.WithDefaults()})
+		h.apply(fsm.PutService{Spec: appspec.Spec{Name: "shop-a-web", Project: "shop-a", Image: "acts:1", Private: true, Scale: appspec.Scale{Max: 1},
+			Separated: appspec.Separated{Services: map[string]string{"web": "shop-a-web"}}, Resources: appspec.Resources{MemoryMiB: appspec.Unlimited}}.WithDefaults()})
 		h.apply(fsm.Place{Service: "shop-a-web", Number: 1, Node: "n1", Port: 8000})
 		spy := &spyEngine{fakeEngine: h.engine}
 		h.startWith(spy)
@@ -29,9 +30,9 @@ func TestRehearsalKeepsUnlimitedMemoryAndIsKilledFirst(t *testing.T) {
 		h.apply(fsm.SetLevel{Level: fsm.DeploymentLevel, Seen: h.index})
 		h.apply(fsm.PutProject{Name: "shop"})
 		h.apply(fsm.PutPreview{Parent: "shop", Name: "a", Expires: 1 << 50, Rehearsal: true})
-		spec := fsm.Spec{Name: "shop-a-web", Project: "shop-a", Image: "acts:1", Private: true,
-			Scale: fsm.Scale{Max: 1}, Resources: fsm.Resources{MemoryMiB: fsm.Unlimited},
-			Separated: fsm.Separated{Services: map[string]string{"web": "shop-a-web"}}}
+		spec := appspec.Spec{Name: "shop-a-web", Project: "shop-a", Image: "acts:1", Private: true,
+			Scale: appspec.Scale{Max: 1}, Resources: appspec.Resources{MemoryMiB: appspec.Unlimited},
+			Separated: appspec.Separated{Services: map[string]string{"web": "shop-a-web"}}}
 		h.apply(fsm.PutService{Spec: spec.WithDefaults()})
 		h.apply(fsm.Place{Service: "shop-a-web", Number: 1, Node: "n1", Port: 8000})
 		spy := &spyEngine{fakeEngine: h.engine}
@@ -48,7 +49,7 @@ func TestLowPriorityAppliesFromTheNextStart(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		h.apply(fsm.SetLevel{Level: fsm.DeploymentLevel, Seen: h.index})
 		h.apply(fsm.PutProject{Name: "shop"})
-		spec := fsm.Spec{Name: "web", Project: "shop", Image: "acts:1", Private: true}
+		spec := appspec.Spec{Name: "web", Project: "shop", Image: "acts:1", Private: true}
 		h.apply(fsm.PutService{Spec: spec.WithDefaults()})
 		h.apply(fsm.Place{Service: "web", Number: 1, Node: "n1", Port: 8000})
 		spy := &spyEngine{fakeEngine: h.engine}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Limits of a pass.
@@ -162,9 +163,9 @@ func (s passSnapshot) row(k rowKey) *fsm.Container {
 }
 
 // specOf returns the spec of a row's build, or the zero spec if row is nil.
-func (s passSnapshot) specOf(row *fsm.Container) fsm.Spec {
+func (s passSnapshot) specOf(row *fsm.Container) appspec.Spec {
 	if row == nil {
-		return fsm.Spec{}
+		return appspec.Spec{}
 	}
 	sv, _ := s.view.Service(row.Service)
 	return sv.SpecOf(*row)

@@ -13,6 +13,7 @@ import (
 
 	"orch/agent/lib/backoff"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Defaults and limits of the worker's loop.
@@ -50,7 +51,7 @@ type Config struct {
 	// nil, the engine's defaults apply.
 	Names func() (servers, search, hosts []string)
 	// NamesFor is like Names for the containers of one spec, and takes precedence over it.
-	NamesFor func(fsm.Spec) (servers, search, hosts []string)
+	NamesFor func(appspec.Spec) (servers, search, hosts []string)
 	// JoinNetwork chooses the network for a container of a service, and may wait until it is ready. It
 	// may be nil.
 	JoinNetwork func(ctx context.Context, service string, container *Spec) error
@@ -58,7 +59,7 @@ type Config struct {
 	FilesDir    string // absolute; each container's files are in a subdirectory
 	// PrepareVolumes returns an error if the container with this spec and number must not mount its
 	// volumes here. Errors that Classify reports as Unavailable are retried. It may be nil.
-	PrepareVolumes func(spec fsm.Spec, number int) error
+	PrepareVolumes func(spec appspec.Spec, number int) error
 	// HasData reports whether containers have written to a replica's volume. It may be nil.
 	HasData func(key string) bool
 	// ExtractBundle creates a copy of a bundle at dest, unless dest exists, and reports whether some
@@ -72,7 +73,7 @@ type Config struct {
 	// worker changes nothing until then.
 	CaughtUp func(context.Context) error
 	// Reveal decrypts the secrets of a spec. It may be nil if no spec has secrets.
-	Reveal func(fsm.Spec) (fsm.Spec, error)
+	Reveal func(appspec.Spec) (appspec.Spec, error)
 	// Image returns the ID of a revision's image in this engine, and waits while it is being
 	// pulled. reason is set if the image cannot be obtained. If Image is nil, the row's image is
 	// used as is.

@@ -7,6 +7,7 @@ import (
 
 	"orch/agent/runner"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestWorkerStartsOnlyItsOwnRows(t *testing.T) {
@@ -381,7 +382,7 @@ func TestContainerSpecHasEnvLimitsAndLabels(t *testing.T) {
 func TestContainerOptionsReachEngine(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		h.apply(fsm.SetLevel{Level: 7, Seen: 1 << 20})
-		s := fsm.Spec{
+		s := appspec.Spec{
 			Name: "acts", Image: "acts:1", Entrypoint: []string{"/x"}, WorkingDir: "/srv", StopSignal: "SIGQUIT", Tmpfs: []string{"/run"}, ReadOnly: new(bool),
 			Capabilities: []string{"CHOWN"}, Labels: map[string]string{"team": "photos"},
 		}.WithDefaults()

@@ -1,9 +1,12 @@
 package runner
 
-import "orch/fsm"
+import (
+	"orch/fsm"
+	"orch/fsm/appspec"
+)
 
 // revealCommand returns a command of the sealed spec s with its secrets filled in.
-func (w *Worker) revealCommand(s fsm.Spec, command []string) ([]string, error) {
+func (w *Worker) revealCommand(s appspec.Spec, command []string) ([]string, error) {
 	if len(s.SecretArgs) == 0 {
 		return command, nil
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // exitWithOutput makes a running container print output and fail.
@@ -53,7 +54,8 @@ func TestCrashHintsHaveNoSecrets(t *testing.T) {
 		withTestNode(t, func(h *testNode) {
 			h.apply(fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20})
 			secrets := map[string]string{"DSN": "sealed:a://b:hunter2@c", "SESSIONS": "sealed:a://b:file@c"}
-			h.apply(fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "acts:1", SecretEnv: secrets}.WithDefaults()})
+			h.apply(fsm.PutService{Spec: appspec.Spec{Name: "acts", Image: "acts:1",
+				SecretEnv: secrets}.WithDefaults()})
 			h.place(1, "n1", 8000)
 			h.start()
 			h.advance(time.Second)

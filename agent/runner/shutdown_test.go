@@ -8,6 +8,7 @@ import (
 
 	"orch/agent/runner"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const jobGrace = 2 * time.Minute
@@ -25,9 +26,9 @@ func withShutdownNode(t *testing.T, f func(h *shutdownNode)) {
 		h.apply(fsm.SetLevel{Level: fsm.NewestLevel, Seen: h.View().Applied})
 		h.place(1, "n1", 8000)
 
-		spec := fsm.Spec{Name: "jobs", Image: "acts:1", Private: true, Grace: fsm.Duration(jobGrace)}
-		spec.Health.Type = fsm.HealthNone
-		h.apply(fsm.PutService{Spec: spec.WithDefaults(), Marks: fsm.SpecMarks{Compose: true, AllowsWorker: true}})
+		spec := appspec.Spec{Name: "jobs", Image: "acts:1", Private: true, Grace: appspec.Duration(jobGrace)}
+		spec.Health.Type = appspec.HealthNone
+		h.apply(fsm.PutService{Spec: spec.WithDefaults(), Marks: appspec.SpecMarks{Compose: true, AllowsWorker: true}})
 
 		h.start()
 		h.advance(soon)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Limits of a container's log on disk. At 30 MB per container, ten containers use less than a third
@@ -29,7 +30,7 @@ const (
 
 // containerSpec returns the engine spec for a row. s is the spec of its build, with secrets
 // decrypted. replica is the container number whose volumes it mounts.
-func (w *Worker) containerSpec(row fsm.Container, s fsm.Spec, replica int) (Spec, error) {
+func (w *Worker) containerSpec(row fsm.Container, s appspec.Spec, replica int) (Spec, error) {
 	env := s.Environment()
 	out := Spec{
 		Name: Name(w.cfg.ClusterID(), row), Image: row.Image, ImageID: row.ImageID, Labels: maps.Clone(s.Labels),
@@ -61,7 +62,8 @@ func (w *Worker) containerSpec(row fsm.Container, s fsm.Spec, replica int) (Spec
 		out.DNS, out.Search, out.Hosts = w.cfg.Names()
 	}
 
-	if s.HasScope(fsm.ScopeReplica) { // the engine adds the host name, with an address that the container can bind to
+	if s.HasScope(appspec.ScopeReplica) {
+		// The engine adds the host name, with an address that the container can bind to.
 		out.Hosts = slices.DeleteFunc(out.Hosts, func(entry string) bool { return strings.HasPrefix(entry, out.Hostname+":") })
 	}
 
@@ -104,7 +106,7 @@ func setPriority(out *Spec, project fsm.Project) {
 }
 
 // setVolumeHistory tells a container what has become of its replica's data.
-func (w *Worker) setVolumeHistory(out *Spec, s fsm.Spec, replica int) {
+func (w *Worker) setVolumeHistory(out *Spec, s appspec.Spec, replica int) {
 	const prefix = "ORCH_VOLUME_HISTORY="
 	if w.cfg.HasData == nil {
 		return

@@ -7,17 +7,18 @@ import (
 
 	"orch/agent/runner"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const shopGrace = 40 * time.Second
 
-func shopSpec(image string) fsm.Spec {
-	return fsm.Spec{Name: "shop", Image: image, Before: []string{"migrate"}, Grace: fsm.Duration(shopGrace), Private: true}.WithDefaults()
+func shopSpec(image string) appspec.Spec {
+	return appspec.Spec{Name: "shop", Image: image, Before: []string{"migrate"}, Grace: appspec.Duration(shopGrace), Private: true}.WithDefaults()
 }
 
 // runTaskIgnoringStop starts the worker with a before command that has printed a line and ignores its
 // stop signal.
-func runTaskIgnoringStop(h *testNode, level int, spec fsm.Spec) {
+func runTaskIgnoringStop(h *testNode, level int, spec appspec.Spec) {
 	h.apply(fsm.SetLevel{Level: level, Seen: 1 << 20})
 	h.apply(fsm.PutService{Spec: spec})
 	h.apply(fsm.BeginTask{Service: "shop", Build: 1, Node: "n1"})
@@ -79,7 +80,7 @@ func TestNodeRunsOneBeforeAtATime(t *testing.T) {
 func TestSingleWriterWaitsForStoppingBefore(t *testing.T) {
 	withTestNode(t, func(h *testNode) {
 		spec := shopSpec("acts:1")
-		spec.Volumes, spec.Scale.Max = []fsm.Volume{{Name: "data", Target: "/data"}}, 1
+		spec.Volumes, spec.Scale.Max = []appspec.Volume{{Name: "data", Target: "/data"}}, 1
 		runTaskIgnoringStop(h, fsm.VolumeLevel-1, spec)
 		spec.Before = nil
 		h.apply(fsm.PutService{Spec: spec, Restart: "again"})

@@ -14,6 +14,7 @@ import (
 	"orch/agent/lib/backoff"
 	"orch/agent/lib/disk"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // LabelTask marks the container of a before command, a job or a one-off command. Such a container
@@ -186,7 +187,7 @@ func (w *Worker) retryTask(ctx context.Context, k taskKey, step func() error) {
 func (w *Worker) taskContainers(ctx context.Context, k taskKey) ([]Container, error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	list, err := w.engine.List(ctx, w.taskLabels(fsm.Spec{Name: k.service}, k.label()))
+	list, err := w.engine.List(ctx, w.taskLabels(appspec.Spec{Name: k.service}, k.label()))
 	w.markLeaseStops(list)
 	return list, err
 }
@@ -336,7 +337,7 @@ func (w *Worker) stoppingTasks(list []Container) (keys []taskKey) {
 func (s passSnapshot) taskMayWrite(sv fsm.Service) bool {
 	return slices.ContainsFunc(s.stopping, func(k taskKey) bool {
 		other, known := s.view.Service(k.service)
-		return !known || k.service == sv.Name || slices.ContainsFunc(sv.Spec.Volumes, func(v fsm.Volume) bool {
+		return !known || k.service == sv.Name || slices.ContainsFunc(sv.Spec.Volumes, func(v appspec.Volume) bool {
 			_, mounts := other.TaskRevision().Spec.Volume(v.Name)
 			return mounts
 		})
@@ -344,7 +345,7 @@ func (s passSnapshot) taskMayWrite(sv fsm.Service) bool {
 }
 
 // taskLabels returns the labels of a service's container that has no row.
-func (w *Worker) taskLabels(s fsm.Spec, id string) map[string]string {
+func (w *Worker) taskLabels(s appspec.Spec, id string) map[string]string {
 	labels := map[string]string{}
 	maps.Copy(labels, s.Labels)
 	maps.Copy(labels, w.nodeLabels())

@@ -7,12 +7,14 @@ import (
 
 	"orch/agent/runner"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // beginTask assigns the before command of service shop to the node.
 func beginTask(h *testNode, before ...string) {
 	h.apply(fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20})
-	h.apply(fsm.PutService{Spec: fsm.Spec{Name: "shop", Image: "acts:1", Before: before, Private: true}.WithDefaults()})
+	h.apply(fsm.PutService{Spec: appspec.Spec{Name: "shop", Image: "acts:1", Before: before,
+		Private: true}.WithDefaults()})
 	h.apply(fsm.BeginTask{Service: "shop", Build: 1, Node: "n1"})
 }
 
@@ -66,7 +68,7 @@ func TestSupersededTaskIsStopped(t *testing.T) {
 		if len(taskContainers(h)) != 1 {
 			t.Fatal("the task is not running")
 		}
-		h.apply(fsm.PutService{Spec: fsm.Spec{Name: "shop", Image: "acts:2", Private: true}.WithDefaults()})
+		h.apply(fsm.PutService{Spec: appspec.Spec{Name: "shop", Image: "acts:2", Private: true}.WithDefaults()})
 		h.advance(time.Minute)
 		if len(taskContainers(h)) != 0 {
 			t.Error("the task is still running")

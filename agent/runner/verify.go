@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // verifyService is the LabelService of containers that verify backups. No service can have this
@@ -16,7 +17,7 @@ const verifyService = "orch.verify"
 // RunVerification runs a volume's backup.verify in a new container of the given revision, with dir
 // mounted in place of the volume. The container has no network, no other volume and no host path. It
 // passes the container's spec to run, which must return when the container exits.
-func (w *Worker) RunVerification(ctx context.Context, revision fsm.Revision, volume fsm.Volume, dir string, run func(Spec) (int, error)) (int, error) {
+func (w *Worker) RunVerification(ctx context.Context, revision fsm.Revision, volume appspec.Volume, dir string, run func(Spec) (int, error)) (int, error) {
 	row := fsm.Container{Service: revision.Spec.Name, Generation: rand.Uint64(), Node: w.cfg.Node,
 		Image: revision.Spec.Image, ImageID: revision.ImageID, Build: revision.Build}
 	id := strconv.FormatUint(row.Generation, 10)
@@ -54,7 +55,8 @@ func (w *Worker) verificationSpec(ctx context.Context, row fsm.Container, revisi
 
 	row.Service = verifyService
 	spec.Name = Name(w.cfg.ClusterID(), row)
-	setOneOffCommand(&spec, w.taskLabels(fsm.Spec{Name: verifyService, Labels: s.Labels}, ""), s.ExpandSecrets(command))
+	setOneOffCommand(&spec, w.taskLabels(appspec.Spec{Name: verifyService, Labels: s.Labels}, ""),
+		s.ExpandSecrets(command))
 	spec.NoNetwork, spec.DNS, spec.Search, spec.Hosts = true, nil, nil, nil
 	if spec.Hostname != "" { // some databases do not start unless it resolves
 		spec.Hosts = []string{spec.Hostname + ":127.0.0.1"}

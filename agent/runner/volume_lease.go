@@ -4,12 +4,13 @@ import (
 	"context"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // noLeaseError means that a container must not start until this node has the lease of a volume.
 type noLeaseError struct{ error }
 
-func volumeKeys(spec fsm.Spec, replica int) (keys []string) {
+func volumeKeys(spec appspec.Spec, replica int) (keys []string) {
 	for _, v := range spec.Volumes {
 		keys = append(keys, v.Key(replica))
 	}
@@ -31,7 +32,7 @@ func (w *Worker) checkLeases(keys []string) error {
 
 // admitStart is the last step before a container is started. It waits while one of its volumes is
 // frozen, and fails without their leases. Unless it fails, call done after the start.
-func (w *Worker) admitStart(ctx context.Context, name string, spec fsm.Spec, replica int) (done func(), err error) {
+func (w *Worker) admitStart(ctx context.Context, name string, spec appspec.Spec, replica int) (done func(), err error) {
 	keys := volumeKeys(spec, replica)
 	if done, err = w.gate.beginStart(ctx, name, keys); err != nil {
 		return nil, err
@@ -44,7 +45,7 @@ func (w *Worker) admitStart(ctx context.Context, name string, spec fsm.Spec, rep
 }
 
 // lacksLease reports whether a row, which may be nil, must wait for a lease.
-func (w *Worker) lacksLease(row *fsm.Container, spec fsm.Spec) bool {
+func (w *Worker) lacksLease(row *fsm.Container, spec appspec.Spec) bool {
 	return row != nil && w.checkLeases(volumeKeys(spec, row.Number)) != nil
 }
 

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"orch/agent/lib/disk"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // labelBoot holds the boot in which a before command or a job was started.
@@ -19,8 +19,8 @@ var errRebootedBeforeSync = errors.New("it exited with code 0, but the machine w
 
 // syncTaskVolumes returns nil if all that the exited container of a task has written is on disk.
 // An error is final, because the kernel reports a failed write only once.
-func (w *Worker) syncTaskVolumes(c Container, spec fsm.Spec) error {
-	mayHaveWritten := slices.ContainsFunc(spec.Volumes, func(v fsm.Volume) bool { return !v.ReadOnly })
+func (w *Worker) syncTaskVolumes(c Container, spec appspec.Spec) error {
+	mayHaveWritten := slices.ContainsFunc(spec.Volumes, func(v appspec.Volume) bool { return !v.ReadOnly })
 	boot, isKnown := c.Labels[labelBoot]
 	if mayHaveWritten && isKnown && boot != disk.BootID("/") {
 		return errRebootedBeforeSync
@@ -30,7 +30,7 @@ func (w *Worker) syncTaskVolumes(c Container, spec fsm.Spec) error {
 
 // syncVolumes writes a container's volumes to disk before its result is reported. The cluster does not
 // repeat a command that has succeeded, so a power cut would lose its work for good.
-func (w *Worker) syncVolumes(spec fsm.Spec, replica int) error {
+func (w *Worker) syncVolumes(spec appspec.Spec, replica int) error {
 	for _, v := range spec.Volumes {
 		dir := filepath.Join(w.cfg.VolumeDir, v.Key(replica))
 		if _, err := os.Stat(dir); v.ReadOnly || errors.Is(err, fs.ErrNotExist) {

@@ -5,16 +5,16 @@ import (
 	"testing"
 
 	"orch/agent/lib/disk"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestTaskOfAnEarlierBootMayHaveLostItsWrites(t *testing.T) {
 	w := &Worker{cfg: Config{VolumeDir: t.TempDir()}}
-	writable := fsm.Volume{Name: "data"}
-	readOnly := fsm.Volume{Name: "data", ReadOnly: true}
+	writable := appspec.Volume{Name: "data"}
+	readOnly := appspec.Volume{Name: "data", ReadOnly: true}
 	for name, c := range map[string]struct {
 		labels map[string]string
-		volume fsm.Volume
+		volume appspec.Volume
 		want   error
 	}{
 		"this boot":        {map[string]string{labelBoot: disk.BootID("/")}, writable, nil},
@@ -22,7 +22,7 @@ func TestTaskOfAnEarlierBootMayHaveLostItsWrites(t *testing.T) {
 		"read-only volume": {map[string]string{labelBoot: "earlier"}, readOnly, nil},
 		"earlier release":  {nil, writable, nil},
 	} {
-		err := w.syncTaskVolumes(Container{Labels: c.labels}, fsm.Spec{Volumes: []fsm.Volume{c.volume}})
+		err := w.syncTaskVolumes(Container{Labels: c.labels}, appspec.Spec{Volumes: []appspec.Volume{c.volume}})
 		if !errors.Is(err, c.want) {
 			t.Errorf("%s: error = %v, want %v", name, err, c.want)
 		}

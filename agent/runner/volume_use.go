@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // VolumeInUse returns an error if a container on this node may write to a volume. It queries the
@@ -42,7 +43,7 @@ func (w *Worker) VolumeInUse(ctx context.Context, key string) error {
 
 // OneOffUses returns an error if a command of 'orchctl run' may have a volume mounted.
 func (w *Worker) OneOffUses(key string) error {
-	name, _, _ := fsm.ParseVolumeKey(key)
+	name, _, _ := appspec.ParseVolumeKey(key)
 	users := w.views.View().VolumeUsers(name)
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -54,6 +55,6 @@ func (w *Worker) OneOffUses(key string) error {
 	return nil
 }
 
-func mountsKey(spec fsm.Spec, key string, number int) bool {
-	return slices.ContainsFunc(spec.Volumes, func(v fsm.Volume) bool { return v.Key(number) == key })
+func mountsKey(spec appspec.Spec, key string, number int) bool {
+	return slices.ContainsFunc(spec.Volumes, func(v appspec.Volume) bool { return v.Key(number) == key })
 }

@@ -7,6 +7,7 @@ import (
 
 	"orch/agent/storage/restic"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestExpiryCountsFromTheNewestGoodBackup(t *testing.T) {
@@ -26,7 +27,7 @@ func TestExpiryCountsFromTheNewestGoodBackup(t *testing.T) {
 	} {
 		v := &fsm.State{
 			ClusterID: "c1",
-			Services:  []fsm.Service{{Name: "db", Spec: fsm.Spec{Volumes: []fsm.Volume{{Name: "db", Backup: &fsm.Backup{Keep: "2"}}}}}},
+			Services:  []fsm.Service{{Name: "db", Spec: appspec.Spec{Volumes: []appspec.Volume{{Name: "db", Backup: &appspec.Backup{Keep: "2"}}}}}},
 			Backups:   []fsm.BackupRecord{{Key: "db", History: fsm.BackupHistory{Series: 1, Newest: fsm.StoredBackup{ID: "d", Copy: 4}}}},
 			Restores:  []fsm.VolumeRestore{{ID: 1, Phase: fsm.RestoreStaging, Volumes: []fsm.RestoredVolume{{Key: "old", From: fsm.RestoreSource{Backup: c.restoring}}}}},
 		}

@@ -15,6 +15,7 @@ import (
 	"orch/agent/storage/restic"
 	"orch/agent/storage/volumedir"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const (
@@ -376,7 +377,7 @@ func (u *backupUploader) hold(id uploadID, up *upload) (dir string, c fsm.Standb
 // volumeOrigin returns the project of a volume and the name that the project's file gives it, if it
 // has a project.
 func volumeOrigin(v *fsm.State, key string) (project, nameInFile string) {
-	name, _, _ := fsm.ParseVolumeKey(key)
+	name, _, _ := appspec.ParseVolumeKey(key)
 	i := slices.IndexFunc(v.Volumes, func(r fsm.VolumeRecord) bool { return r.Name() == name && r.Project != "" })
 	if i < 0 {
 		return "", ""

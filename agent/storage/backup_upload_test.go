@@ -7,6 +7,7 @@ import (
 
 	"orch/agent/storage/volumedir"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // uploadNames returns "db" for an ordinary backup, and "db@cp-7" for a checkpoint.
@@ -81,7 +82,7 @@ func TestOnlyARequestedCopyEndsTheRetryDelay(t *testing.T) {
 func TestBackupsCarryTheProjectAndTheNameInItsFile(t *testing.T) {
 	v := &fsm.State{
 		Volumes:   []fsm.VolumeRecord{{Key: "loose"}, {Key: "media", Project: "shop"}, {Key: "shop-db.1", Project: "shop"}},
-		Separated: []fsm.SeparatedProject{{Project: "shop", Names: fsm.Separated{Volumes: map[string]string{"db": "shop-db"}}}},
+		Separated: []fsm.SeparatedProject{{Project: "shop", Names: appspec.Separated{Volumes: map[string]string{"db": "shop-db"}}}},
 	}
 	for key, want := range map[string]string{"loose": "/", "media": "shop/media", "shop-db.1": "shop/db", "shop-db": "shop/db"} {
 		if project, name := volumeOrigin(v, key); project+"/"+name != want {

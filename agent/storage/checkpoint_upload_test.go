@@ -8,6 +8,7 @@ import (
 	"orch/agent/storage/restic"
 	"orch/agent/storage/volumedir"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestUploadPlanWithCheckpoints(t *testing.T) {
@@ -106,8 +107,8 @@ func TestCheckpointRetention(t *testing.T) {
 		h := fsm.ProjectHistory{Project: "shop"}
 		v := &fsm.State{
 			ClusterID: "c1", Stamp: now.UnixMilli(),
-			Services: []fsm.Service{{Name: "db", Spec: fsm.Spec{
-				Volumes: []fsm.Volume{{Name: "db", Backup: &fsm.Backup{Keep: "1"}}},
+			Services: []fsm.Service{{Name: "db", Spec: appspec.Spec{
+				Volumes: []appspec.Volume{{Name: "db", Backup: &appspec.Backup{Keep: "1"}}},
 			}}},
 			Backups: []fsm.BackupRecord{{Key: "db", History: fsm.BackupHistory{Series: 1}}},
 		}

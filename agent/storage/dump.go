@@ -13,13 +13,14 @@ import (
 	"orch/agent/runner/engine"
 	"orch/agent/runner/exec"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // backupCommands runs the commands of backup.dump and backup.verify in this node's containers.
 type backupCommands struct {
 	engine    Engine
 	clusterID func() string
-	unseal    func(fsm.Spec) (fsm.Spec, error)
+	unseal    func(appspec.Spec) (appspec.Spec, error)
 }
 
 // runDump runs a volume's backup.dump in a container on this node, and copies its output to stdout.

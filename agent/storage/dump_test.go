@@ -12,18 +12,19 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/fixture"
 )
 
 func startDumpSource(t *testing.T) (backupCommands, fsm.Container) {
 	eng, row := fixture.StartProcess(t)
-	return backupCommands{engine: eng, clusterID: func() string { return "c" }, unseal: func(s fsm.Spec) (fsm.Spec, error) { return s, nil }}, row
+	return backupCommands{engine: eng, clusterID: func() string { return "c" }, unseal: func(s appspec.Spec) (appspec.Spec, error) { return s, nil }}, row
 }
 
 func TestDumpSucceedsOnlyWithOutputAndExitCodeZero(t *testing.T) {
 	commands, row := startDumpSource(t)
-	spec := fsm.Spec{SecretArgs: map[string]string{"password": "correct-horse"}}
-	earlier := fsm.Spec{SecretEnv: map[string]string{"DSN": "postgres://db:battery-staple@db/db"}} // the container may still run it
+	spec := appspec.Spec{SecretArgs: map[string]string{"password": "correct-horse"}}
+	earlier := appspec.Spec{SecretEnv: map[string]string{"DSN": "postgres://db:battery-staple@db/db"}} // the container may still run it
 	for script, want := range map[string]string{
 		"echo ${secret:password}; echo warning >&2":                 "",
 		"echo part; echo denied for ${secret:password} >&2; exit 3": "the dump in db/1 exited with code 3: denied for (secret)",

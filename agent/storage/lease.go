@@ -17,6 +17,7 @@ import (
 	"orch/agent/host/watchdog"
 	"orch/agent/runner"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The leader replaces the owner of a volume with if_lost: restore once that node has been dead for
@@ -187,7 +188,7 @@ func (lr *LeaseRenewer) newLease(clusterID, key string, delay time.Duration, fro
 			Labels: map[string]string{runner.LabelCluster: clusterID, runner.LabelNode: lr.self}, Dirs: []string{filepath.Join(lr.volumeDir, key)},
 		},
 		Expires: from.Add(delay / 2), Grace: delay / graceDivisor,
-		Reason: fmt.Sprintf("the lease of volume %s expired: %s had no contact with a leader for %s (if_lost: restore)", key, lr.self, fsm.FormatDuration(delay/2)),
+		Reason: fmt.Sprintf("the lease of volume %s expired: %s had no contact with a leader for %s (if_lost: restore)", key, lr.self, appspec.FormatDuration(delay/2)),
 	}
 }
 
@@ -198,7 +199,7 @@ func (lr *LeaseRenewer) confirm(ctx context.Context, v *fsm.State, needed map[st
 		if r, _ := v.Volume(key); r.Node != lr.self || v.ConfirmedLease(key) == terms.wanted {
 			continue
 		}
-		_, err := lr.proposer.Propose(ctx, fsm.ConfirmLease{Key: key, Node: lr.self, Epoch: terms.epoch, Delay: fsm.Duration(terms.wanted)})
+		_, err := lr.proposer.Propose(ctx, fsm.ConfirmLease{Key: key, Node: lr.self, Epoch: terms.epoch, Delay: appspec.Duration(terms.wanted)})
 		if err != nil && !errors.Is(err, fsm.ErrStale) { // stale terms cause the next renewal
 			return fmt.Errorf("confirm the lease of volume %s: %w", key, err)
 		}

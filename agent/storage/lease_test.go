@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestOwnerEnforcesTheShorterDelay(t *testing.T) {
@@ -16,15 +17,15 @@ func TestOwnerEnforcesTheShorterDelay(t *testing.T) {
 		{0, 0, 0, fsm.NodeAlive}, {m, 0, m, fsm.NodeAlive}, {0, m, m, fsm.NodeSuspect},
 		{m, 2 * m, m, fsm.NodeDraining}, {2 * m, m, m, fsm.NodeAlive}, {m, m, m, fsm.NodeDead}, {m, m, m, fsm.NodeLeft},
 	} {
-		volume := fsm.Volume{Name: "data"}
+		volume := appspec.Volume{Name: "data"}
 		if c.wanted > 0 {
-			volume.IfLost, volume.RestoreAfter = fsm.IfLostRestore, fsm.Duration(c.wanted)
+			volume.IfLost, volume.RestoreAfter = appspec.IfLostRestore, appspec.Duration(c.wanted)
 		}
 		v := &fsm.State{
 			Nodes:    []fsm.Node{{ID: "n1", Status: c.status}, {ID: "n2", Status: fsm.NodeAlive}},
-			Services: []fsm.Service{{Name: "db", Spec: fsm.Spec{Volumes: []fsm.Volume{volume}}}},
+			Services: []fsm.Service{{Name: "db", Spec: appspec.Spec{Volumes: []appspec.Volume{volume}}}},
 			Volumes:  []fsm.VolumeRecord{{Key: "data", Node: "n1", Epoch: 7}},
-			Backups:  []fsm.BackupRecord{{Key: "data", Lease: fsm.VolumeLease{Epoch: 7, Delay: fsm.Duration(c.confirmed)}}},
+			Backups:  []fsm.BackupRecord{{Key: "data", Lease: fsm.VolumeLease{Epoch: 7, Delay: appspec.Duration(c.confirmed)}}},
 		}
 		lost := c.status == fsm.NodeDead || c.status == fsm.NodeLeft
 		if got := neededLeases(v, "n1")["data"]; got.delay != c.want || got.lost != lost {

@@ -16,6 +16,7 @@ import (
 	"orch/agent/runner/engine"
 	"orch/agent/storage/volumecopy"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // openStandbyRound is the source's side of a round of a standby copy.
@@ -31,7 +32,7 @@ func (nv *Volumes) openStandbyRound(ctx context.Context, target string, c api.Co
 		defer stop()
 
 		switch {
-		case run.Method == fsm.StandbyDump:
+		case run.Method == appspec.StandbyDump:
 			nv.abortStandby(ctx, run.ID, nv.sendDump(ctx, run.ID, key, stream))
 		case c.Final:
 			volumes := len(nv.views.Committed().StandbyRunOf(run.ID))
@@ -58,14 +59,14 @@ func (nv *Volumes) checkStandbyRound(ctx context.Context, target string, c api.C
 	switch run = b.Run; {
 	case run.ID != c.Move || run.From != nv.Store.Node || run.To != target:
 		return run, fmt.Errorf("%w: %q is not being copied from %s to %s", api.ErrForbidden, c.Key, nv.Store.Node, target)
-	case run.Method == fsm.StandbyDump:
+	case run.Method == appspec.StandbyDump:
 		return run, nil
 	case c.Arch != runtime.GOARCH:
 		return run, fmt.Errorf("%w: data written on %s may not work on %s: add a node of the same architecture, or use backup.dump",
 			fsm.ErrVolumeConflict, runtime.GOARCH, c.Arch)
-	case run.Method == fsm.QuiesceStop && c.Final:
+	case run.Method == appspec.QuiesceStop && c.Final:
 		err = nv.Worker.VolumeInUse(ctx, b.SourceKey())
-	case run.Method == fsm.QuiesceStop: // it would fail the last round, after the service was stopped
+	case run.Method == appspec.QuiesceStop: // it would fail the last round, after the service was stopped
 		err = nv.Worker.OneOffUses(b.SourceKey())
 	case awaited && checkpoint.BeforeRestore: // its later writes would be neither saved nor restored
 		err = nv.Worker.OneOffUses(b.SourceKey())
@@ -217,13 +218,13 @@ func (nv *Volumes) sendLastRound(ctx context.Context, run fsm.StandbyRun, stream
 
 func lastRoundTimeoutError(limit time.Duration) error {
 	return fmt.Errorf("the last round did not finish within %s: too much changes, or there are too many files; "+
-		"consider backup.dump", fsm.FormatDuration(limit.Round(time.Second)))
+		"consider backup.dump", appspec.FormatDuration(limit.Round(time.Second)))
 }
 
 // whileFrozen runs f while nothing can write to the volumes, and returns how long (ms) it has paused
 // their containers. With quiesce: stop, they have ended already and none may start.
 func (nv *Volumes) whileFrozen(ctx context.Context, run fsm.StandbyRun, keys []string, deadline time.Time, f func() error) (int64, error) {
-	if run.Method == fsm.QuiesceStop {
+	if run.Method == appspec.QuiesceStop {
 		return 0, f()
 	}
 	began := time.Now()

@@ -18,6 +18,7 @@ import (
 	"orch/agent/storage/volumecopy"
 	"orch/agent/storage/volumedir"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const (
@@ -76,7 +77,7 @@ func (nv *Volumes) abortStandby(ctx context.Context, id uint64, err error) {
 func (nv *Volumes) receiveStandby(ctx context.Context, v *fsm.State, run fsm.StandbyRun, resumed bool) {
 	ctx, stop := nv.whileStandbyRuns(ctx, run.ID)
 	defer stop()
-	if resumed && (run.Method == fsm.StandbyDump || run.Phase != fsm.StandbyCopying) {
+	if resumed && (run.Method == appspec.StandbyDump || run.Phase != fsm.StandbyCopying) {
 		err := fsm.CauseCopyInterrupted.Errorf("orchd on %s was restarted during the copy", nv.Store.Node)
 		nv.abortStandby(ctx, run.ID, err)
 		return
@@ -152,7 +153,7 @@ func (t *standbyTarget) fillSlots(ctx context.Context, cluster string) error {
 	}
 
 	fill := t.copyVolumes
-	if t.run.Method == fsm.StandbyDump {
+	if t.run.Method == appspec.StandbyDump {
 		fill = t.copyDump
 	}
 	if err := fill(ctx); err != nil {
@@ -252,7 +253,7 @@ func (t *standbyTarget) copyVolumes(ctx context.Context) error {
 func isReadyForLastRound(v *fsm.State, id uint64) bool {
 	records := v.StandbyRunOf(id)
 	return len(records) > 0 && !slices.ContainsFunc(records, func(b fsm.BackupRecord) bool {
-		return b.Run.Phase != fsm.StandbyFrozen || (b.Run.Method == fsm.QuiesceStop && !v.VolumeIdle(b.SourceKey()))
+		return b.Run.Phase != fsm.StandbyFrozen || (b.Run.Method == appspec.QuiesceStop && !v.VolumeIdle(b.SourceKey()))
 	})
 }
 

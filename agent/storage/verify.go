@@ -15,13 +15,14 @@ import (
 	"orch/agent/runner/engine"
 	"orch/agent/storage/restic"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // verifyDir holds a directory for each node, with the restored data that it is verifying.
 const verifyDir = ".verify"
 
 var (
-	errVerifyTimeout = fmt.Errorf("it did not finish within %s", fsm.FormatDuration(fsm.VerifyTimeout))
+	errVerifyTimeout = fmt.Errorf("it did not finish within %s", appspec.FormatDuration(fsm.VerifyTimeout))
 	errBackupExpired = errors.New("it has expired, and there is a newer one")
 )
 
@@ -152,7 +153,7 @@ func (nv *Volumes) hasExpired(ctx context.Context, key, backup string) bool {
 	return err == nil && !slices.ContainsFunc(list, func(s restic.Snapshot) bool { return strings.HasPrefix(s.ID, backup) })
 }
 
-func (nv *Volumes) runVerifyCommand(ctx context.Context, sv fsm.Service, revision fsm.Revision, volume fsm.Volume, dir string) error {
+func (nv *Volumes) runVerifyCommand(ctx context.Context, sv fsm.Service, revision fsm.Revision, volume appspec.Volume, dir string) error {
 	output := &outputTail{}
 	code, err := nv.Worker.RunVerification(ctx, revision, volume, dir, func(spec runner.Spec) (int, error) {
 		spec.Attach = &engine.Session{Out: output, Err: output}

@@ -26,6 +26,7 @@ import (
 	"orch/agent/storage/volumecopy"
 	"orch/agent/storage/volumedir"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const (
@@ -104,7 +105,7 @@ func (nv *Volumes) Impairments() []api.Impairment {
 }
 
 // Prepare is the worker's check before it mounts the volumes of a container.
-func (nv *Volumes) Prepare(spec fsm.Spec, number int) error {
+func (nv *Volumes) Prepare(spec appspec.Spec, number int) error {
 	v := nv.views.Committed()
 	// 'orchctl run' does not wait for the worker, and the state may be as old as the directory.
 	if !nv.caughtUp.Load() && v.AtLevel() >= fsm.IntegrityLevel && len(v.VolumesOf(spec, number)) > 0 {

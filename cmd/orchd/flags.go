@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // addNodeFlags adds the flags that configure the node. Every flag must be listed in flagGroups.
@@ -50,9 +50,9 @@ func addNodeFlags(root *cobra.Command, cfg *agent.Config) {
 	f.DurationVar(&cfg.SnapshotEvery, "snapshot-every", cfg.SnapshotEvery, "Interval between periodic snapshots")
 	f.IntVar(&cfg.SnapshotKeep, "snapshot-keep", cfg.SnapshotKeep, "Number of periodic snapshots to keep")
 
-	daysVar := func(d *fsm.Duration, name, usage string) {
+	daysVar := func(d *appspec.Duration, name, usage string) {
 		f.TextVar(d, name, *d, usage)
-		f.Lookup(name).DefValue = fsm.FormatDuration(time.Duration(*d))
+		f.Lookup(name).DefValue = appspec.FormatDuration(time.Duration(*d))
 	}
 
 	daysVar(&cfg.LogsKeep, "logs-keep", "Keep the output of removed containers for this `duration` (0 for none)")

@@ -8,14 +8,15 @@ import (
 	"strings"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // AllowParser returns the allow list of a spec as prefixes. The syntax belongs to package specfile.
-type AllowParser func(fsm.Spec) []netip.Prefix
+type AllowParser func(appspec.Spec) []netip.Prefix
 
 // bypassWarnings names the published ports on which the rules about requests do not apply. They are
 // not refused, because such a port often carries another protocol, such as SSH.
-func bypassWarnings(spec fsm.Spec) []string {
+func bypassWarnings(spec appspec.Spec) []string {
 	var keys, ports []string
 	if len(spec.Deny.Agents) > 0 {
 		keys = append(keys, "deny.agents")
@@ -47,7 +48,7 @@ func bypassWarnings(spec fsm.Spec) []string {
 
 // failedUpdateWarnings says which access rules of spec an automatic rollback would undo.
 // startsContainers means that applying spec replaces containers or runs its before command.
-func failedUpdateWarnings(sv fsm.Service, spec fsm.Spec, startsContainers bool, parse AllowParser) []string {
+func failedUpdateWarnings(sv fsm.Service, spec appspec.Spec, startsContainers bool, parse AllowParser) []string {
 	target := sv.Newest()
 	if good, ok := sv.LastGood(); ok && target.Outcome != fsm.Good {
 		target = good
@@ -76,7 +77,7 @@ func accessRollbackWarning(sv fsm.Service, to uint64, parse AllowParser) string 
 }
 
 // loosenedAccess describes how target admits clients that current rejects, or returns "".
-func loosenedAccess(current, target fsm.Spec, parse AllowParser) string {
+func loosenedAccess(current, target appspec.Spec, parse AllowParser) string {
 	if !target.Public() && target.PublicPort == 0 && len(target.Ports) == 0 {
 		return ""
 	}

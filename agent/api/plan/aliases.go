@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // PlanStaleAlias is a name that containers may have in /etc/hosts for another service. That file is
@@ -18,7 +19,7 @@ type PlanStaleAlias struct {
 
 // planStaleAliases lists the aliases that spec adds and that running containers of its project know
 // as a name of another service.
-func planStaleAliases(v *fsm.State, spec fsm.Spec) (out []PlanStaleAlias) {
+func planStaleAliases(v *fsm.State, spec appspec.Spec) (out []PlanStaleAlias) {
 	old, _ := v.Service(spec.Name)
 	for _, alias := range spec.Aliases {
 		if slices.Contains(old.Spec.Aliases, alias) {
@@ -47,7 +48,7 @@ func planStaleAliases(v *fsm.State, spec fsm.Spec) (out []PlanStaleAlias) {
 
 // previousAliasOwner returns another service of the project that had an alias in an earlier
 // revision, or "".
-func previousAliasOwner(v *fsm.State, spec fsm.Spec, alias string) string {
+func previousAliasOwner(v *fsm.State, spec appspec.Spec, alias string) string {
 	for _, sv := range v.Services {
 		hadAlias := func(r fsm.Revision) bool {
 			return r.Spec.Project == spec.Project && slices.Contains(r.Spec.Aliases, alias)

@@ -8,6 +8,7 @@ import (
 
 	"orch/agent/api/plan/shoptest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const restoreShop = "database shop is not part of any checkpoint: 'orchctl postgres restore --database shop --at "
@@ -16,7 +17,7 @@ const restoreShop = "database shop is not part of any checkpoint: 'orchctl postg
 func (s shop) attach() {
 	s.T.Helper()
 	s.Do(fsm.SetEnv{Request: "attach", Services: []fsm.ServiceEnv{{Service: "web", Base: 1,
-		Values: map[string]string{"DATABASE_URL": "url"}, Attachments: map[string]fsm.Attachment{"DATABASE_URL": {
+		Values: map[string]string{"DATABASE_URL": "url"}, Attachments: map[string]appspec.Attachment{"DATABASE_URL": {
 			Database: "shop", RestoreHint: "orchctl postgres restore --database shop --at {time}"}}}}})
 	s.Succeed("web")
 }

@@ -7,14 +7,15 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // backupPlan says what a volume's backup will do, or that an update removes it; before and after are
 // the states without and with the spec.
-func backupPlan(before, after *fsm.State, x fsm.Volume) string {
+func backupPlan(before, after *fsm.State, x appspec.Volume) string {
 	if x.Backup == nil {
 		_, _, had := before.BackupOwner(x.Name)
-		if _, _, has := after.BackupOwner(x.Name); had && !has && after.ScopeOf(x) == fsm.ScopeNode {
+		if _, _, has := after.BackupOwner(x.Name); had && !has && after.ScopeOf(x) == appspec.ScopeNode {
 			return "no longer made"
 		} else if had && !has {
 			return "no longer made; the standby copy is deleted"
@@ -22,11 +23,11 @@ func backupPlan(before, after *fsm.State, x fsm.Volume) string {
 		return ""
 	}
 
-	every := fsm.FormatDuration(x.Backup.Interval())
+	every := appspec.FormatDuration(x.Backup.Interval())
 	parts := []string{map[string]string{
-		fsm.QuiescePause: "copied every " + every + "; its containers are paused while the last changes are copied",
-		fsm.QuiesceStop:  "copied every " + every + "; its containers are stopped while the last changes are copied, and requests wait",
-		fsm.StandbyDump:  "dumped every " + every + ", without a pause",
+		appspec.QuiescePause: "copied every " + every + "; its containers are paused while the last changes are copied",
+		appspec.QuiesceStop:  "copied every " + every + "; its containers are stopped while the last changes are copied, and requests wait",
+		appspec.StandbyDump:  "dumped every " + every + ", without a pause",
 	}[x.Backup.Method()]}
 	if after.BackupRepository == nil {
 		parts = append(parts, "only the last copy is kept until 'orchctl backup init'")
@@ -37,10 +38,10 @@ func backupPlan(before, after *fsm.State, x fsm.Volume) string {
 	if len(x.Backup.Verify) > 0 {
 		parts = append(parts, "verified daily")
 	} else if interval := after.ReadBackInterval(x.Name); interval != 0 {
-		parts = append(parts, "read back every "+fsm.FormatDuration(interval))
+		parts = append(parts, "read back every "+appspec.FormatDuration(interval))
 	}
 
-	if x.IfLost == fsm.IfLostRestore {
+	if x.IfLost == appspec.IfLostRestore {
 		parts = append(parts, fmt.Sprintf("if its node is lost for %s, the last copy replaces it and newer writes are lost", FormatAge(x.RestoreDelay())))
 	}
 	if _, was, _ := before.BackupOwner(x.Name); before.AtLevel() < fsm.ProjectLevel && len(before.VolumeUsers(x.Name)) > 0 && !reflect.DeepEqual(was.Backup, x.Backup) {
@@ -52,7 +53,7 @@ func backupPlan(before, after *fsm.State, x fsm.Volume) string {
 
 // backupRollbackWarnings says which protection volumes lose by a rollback to target, and which keep
 // other backup settings than target has.
-func backupRollbackWarnings(before, after *fsm.State, target fsm.Spec) []string {
+func backupRollbackWarnings(before, after *fsm.State, target appspec.Spec) []string {
 	warnings := before.BackupLosses(after)
 	sv, _ := after.Service(target.Name)
 	for _, x := range sv.Spec.Volumes {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // PlanBefore describes how an apply affects a service's before command.
@@ -19,7 +20,7 @@ type PlanBefore struct {
 }
 
 // stateAfterUpdate is StateWithSpec with the revision that an apply would create.
-func stateAfterUpdate(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool) *fsm.State {
+func stateAfterUpdate(v *fsm.State, spec appspec.Spec, image fsm.Image, restart bool) *fsm.State {
 	c := fsm.PutService{Spec: spec, ImageID: image.ID, Fingerprint: image.Fingerprint, Digest: image.Digest, Shadowed: true,
 		DataFrom: spec.Source.DataFrom}
 	if restart {
@@ -29,7 +30,7 @@ func stateAfterUpdate(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool
 	return after
 }
 
-func planBefore(v, after *fsm.State, spec fsm.Spec) *PlanBefore {
+func planBefore(v, after *fsm.State, spec appspec.Spec) *PlanBefore {
 	old, _ := v.Service(spec.Name)
 	sv, _ := after.Service(spec.Name)
 	var p PlanBefore
@@ -39,7 +40,7 @@ func planBefore(v, after *fsm.State, spec fsm.Spec) *PlanBefore {
 	if isRunning && !continues {
 		r := old.TaskRevision()
 		p.Warning = fmt.Sprintf("the before command of revision %d is still running on %s; it gets its stop signal, and is killed after %s",
-			r.Number, old.Task.Node, fsm.FormatDuration(time.Duration(r.Spec.Grace)))
+			r.Number, old.Task.Node, appspec.FormatDuration(time.Duration(r.Spec.Grace)))
 	}
 
 	switch {
@@ -51,7 +52,7 @@ func planBefore(v, after *fsm.State, spec fsm.Spec) *PlanBefore {
 	case sv.NeedsBeforeTask() && sv.Task.Build == sv.Newest().TaskID() && sv.Task.Failed():
 		p.Failed, p.Note = true, "has failed and does not run again; --force runs it"
 	case sv.NeedsBeforeTask() && spec.BeforeTimeout != 0:
-		p.Runs, p.Note = true, fmt.Sprintf("runs first, for at most %s", fsm.FormatDuration(time.Duration(spec.BeforeTimeout)))
+		p.Runs, p.Note = true, fmt.Sprintf("runs first, for at most %s", appspec.FormatDuration(time.Duration(spec.BeforeTimeout)))
 	case sv.NeedsBeforeTask():
 		p.Runs, p.Note = true, "runs first, with no time limit"
 	case v.AtLevel() < fsm.TaskLevel:

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // CheckpointPlan says which volumes of a project an apply takes a checkpoint of.
@@ -18,7 +19,7 @@ type CheckpointPlan struct {
 	Off       []string `json:"off,omitempty"`
 	Databases []string `json:"databases,omitempty"`
 	// SlowPauses has the last pause of those of Volumes that checkpoint: auto takes only before a migration.
-	SlowPauses map[string]fsm.Duration `json:"slow_pauses,omitempty"`
+	SlowPauses map[string]appspec.Duration `json:"slow_pauses,omitempty"`
 	// Required is set if one of Volumes has checkpoint: required.
 	Required bool `json:"required,omitempty"`
 	// Failure is why the project's backups or checkpoints are not being stored, if that is known.
@@ -58,8 +59,8 @@ type CheckpointInfo struct {
 	Status  fsm.CheckpointStatus `json:"status"`
 	Volumes []string             `json:"volumes"`
 	// At is the time of its oldest data, and Age the time since then.
-	At  time.Time    `json:"at,omitzero"`
-	Age fsm.Duration `json:"age,omitempty"`
+	At  time.Time        `json:"at,omitzero"`
+	Age appspec.Duration `json:"age,omitempty"`
 	// Reason is its last failure, unless it is stored.
 	Reason string `json:"reason,omitempty"`
 }
@@ -80,7 +81,7 @@ func DescribeCheckpoint(v *fsm.State, project string, id uint64, now int64) *Che
 	}
 
 	if c.IsCopied() {
-		info.At, info.Age = time.UnixMilli(at).UTC(), fsm.Duration(fsm.RestoreSource{At: at}.Age(now))
+		info.At, info.Age = time.UnixMilli(at).UTC(), appspec.Duration(fsm.RestoreSource{At: at}.Age(now))
 	}
 	if info.Status != fsm.CheckpointStored {
 		info.Reason = c.Failure.Reason

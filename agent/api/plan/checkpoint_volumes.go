@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // maxAutoPause is the longest pause after which checkpoint: auto still takes a volume if no migration is due.
@@ -17,7 +18,7 @@ const maxAutoPause = 2 * time.Second
 type Release struct {
 	// Modes has the file's backup.checkpoint by volume, which counts instead of the current one.
 	Modes map[string]string
-	// Methods has the fsm.Backup.Method of each volume in the file, or "" for one without a backup.
+	// Methods has the appspec.Backup.Method of each volume in the file, or "" for one without a backup.
 	Methods  map[string]string
 	Migrates bool
 }
@@ -29,14 +30,14 @@ func Checkpoint(v *fsm.State, project string, modes map[string]string) Checkpoin
 
 // CheckpointBefore returns the volumes of a project's checkpoint before a release.
 func CheckpointBefore(v *fsm.State, project string, release Release) CheckpointPlan {
-	p := CheckpointPlan{Volumes: []string{}, SlowPauses: map[string]fsm.Duration{}}
+	p := CheckpointPlan{Volumes: []string{}, SlowPauses: map[string]appspec.Duration{}}
 	if v.IsPreview(project) {
 		return p
 	}
 
 	c := checkpointChoice{v, project, release}
 	for _, name := range c.volumesWithData() {
-		if c.mode(name) == fsm.CheckpointOff {
+		if c.mode(name) == appspec.CheckpointOff {
 			p.Off = append(p.Off, name)
 			continue
 		}
@@ -49,7 +50,7 @@ func CheckpointBefore(v *fsm.State, project string, release Release) CheckpointP
 		p.Required = p.Required || c.isRequired(name)
 		p.Failure = cmp.Or(p.Failure, knownFailure(v, name))
 		if pause := lastPause(v, name); pause > maxAutoPause && c.addsDowntime(name) {
-			p.SlowPauses[name] = fsm.Duration(pause)
+			p.SlowPauses[name] = appspec.Duration(pause)
 		}
 	}
 
@@ -161,7 +162,7 @@ func (c checkpointChoice) hasBackup(volume string) bool {
 }
 
 func (c checkpointChoice) isRequired(volume string) bool {
-	return c.mode(volume) == fsm.CheckpointRequired
+	return c.mode(volume) == appspec.CheckpointRequired
 }
 
 // obstacle returns why neither a volume's current backup nor that of the file gives it a checkpoint, or "".
@@ -175,9 +176,9 @@ func (c checkpointChoice) obstacle(volume string) string {
 		return obstacle
 	}
 	switch {
-	case method == fsm.StandbyDump:
+	case method == appspec.StandbyDump:
 		return "it needs a backup without dump"
-	case method == fsm.QuiesceStop && c.isInUse(volume): // until then, its containers would only be paused
+	case method == appspec.QuiesceStop && c.isInUse(volume): // until then, its containers would only be paused
 		return "its backup has quiesce: stop, and so needs to be applied first"
 	}
 	return ""
@@ -199,7 +200,7 @@ func (c checkpointChoice) downtimeObstacle(volume string) string {
 	if !c.addsDowntime(volume) {
 		return ""
 	}
-	if _, method := c.v.FileCopyGroup(volume); method == fsm.QuiesceStop {
+	if _, method := c.v.FileCopyGroup(volume); method == appspec.QuiesceStop {
 		return remedy + "its copy stops containers"
 	}
 	if pause := lastPause(c.v, volume); pause > maxAutoPause && !c.Migrates {

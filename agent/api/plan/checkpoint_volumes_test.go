@@ -7,20 +7,21 @@ import (
 
 	"orch/agent/api/plan/shoptest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestVolumeIsLeftOutOnlyForATrueReason(t *testing.T) {
-	stop, dump := &fsm.Backup{Quiesce: fsm.QuiesceStop}, &fsm.Backup{Dump: []string{"dump"}}
+	stop, dump := &appspec.Backup{Quiesce: appspec.QuiesceStop}, &appspec.Backup{Dump: []string{"dump"}}
 	stopped := func(v *fsm.State) { v.Containers = nil }
 	down := func(v *fsm.State) { v.Containers, v.Services = nil, nil }
 	for name, tt := range map[string]struct {
-		current *fsm.Backup
+		current *appspec.Backup
 		inFile  string
 		edit    func(*fsm.State)
 		skipped string
 	}{
 		"the file adds the backup":  {inFile: "pause"},
-		"the file ends it":          {current: &fsm.Backup{}},
+		"the file ends it":          {current: &appspec.Backup{}},
 		"the file removes the dump": {current: dump, inFile: "pause"},
 		"the file adds a dump":      {inFile: "dump", skipped: "without dump"},
 		"the file adds a stop":      {inFile: "stop", skipped: "applied first"},
@@ -33,7 +34,7 @@ func TestVolumeIsLeftOutOnlyForATrueReason(t *testing.T) {
 		"read-only repository": {inFile: "pause", skipped: "until a restore has ended",
 			edit: func(v *fsm.State) { v.ClusterRestore.Repository = "r" }},
 	} {
-		v := *newShop(t, shoptest.Spec("db", "db:1", fsm.Volume{Name: "data", Backup: tt.current})).View()
+		v := *newShop(t, shoptest.Spec("db", "db:1", appspec.Volume{Name: "data", Backup: tt.current})).View()
 		if tt.edit != nil {
 			tt.edit(&v)
 		}
@@ -50,17 +51,18 @@ func TestVolumeIsLeftOutOnlyForATrueReason(t *testing.T) {
 }
 
 func TestVolumeThatIsCopiedAnywayIsInTheCheckpoint(t *testing.T) {
-	stop := &fsm.Backup{Quiesce: fsm.QuiesceStop}
-	s := newShop(t, shoptest.Spec("db", "db:1", fsm.Volume{Name: "a", Backup: stop},
-		fsm.Volume{Name: "b", Backup: stop}))
-	if p := Checkpoint(s.View(), "shop", map[string]string{"a": fsm.CheckpointRequired}); len(p.Volumes) != 2 {
+	stop := &appspec.Backup{Quiesce: appspec.QuiesceStop}
+	s := newShop(t, shoptest.Spec("db", "db:1", appspec.Volume{Name: "a", Backup: stop},
+		appspec.Volume{Name: "b", Backup: stop}))
+	if p := Checkpoint(s.View(), "shop", map[string]string{"a": appspec.CheckpointRequired}); len(p.Volumes) != 2 {
 		t.Errorf("plan = %+v, want both volumes", p)
 	}
 }
 
 func TestNextCheckpoint(t *testing.T) {
 	s := newShop(t)
-	s.Do(fsm.PutService{Spec: shoptest.Spec("unstarted", "x", fsm.Volume{Name: "empty", Scope: fsm.ScopeReplica})})
+	s.Do(fsm.PutService{Spec: shoptest.Spec("unstarted", "x",
+		appspec.Volume{Name: "empty", Scope: appspec.ScopeReplica})})
 	v := *s.View()
 	v.Backups = []fsm.BackupRecord{{Key: "data", Standby: fsm.StandbyCopy{ID: 1, FreezeMS: 2500}}}
 	if next := NextCheckpoints(&v, v.Projects)[0]; !next.Whole || next.SlowPauses["data"] != 2500e6 {
@@ -83,7 +85,8 @@ func TestContinuedCheckpointStaysPartial(t *testing.T) {
 }
 
 func TestListedCheckpointNamesWhatItLacks(t *testing.T) {
-	db := shoptest.Spec("db", "db:1", fsm.Volume{Name: "data", Backup: &fsm.Backup{}}, fsm.Volume{Name: "logs"})
+	db := shoptest.Spec("db", "db:1", appspec.Volume{Name: "data", Backup: &appspec.Backup{}},
+		appspec.Volume{Name: "logs"})
 	s := newShop(t, db, shoptest.Spec("web", "web:1"))
 	id := s.TakeCheckpoint()
 	s.FailMigration(id)

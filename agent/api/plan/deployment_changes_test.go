@@ -6,6 +6,7 @@ import (
 
 	"orch/agent/api/plan/shoptest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestImageChange(t *testing.T) {
@@ -16,7 +17,8 @@ func TestImageChange(t *testing.T) {
 		{"app:1", "app:1@sha256:0123456789abcdef", "1 -> 1@0123456789ab"},
 		{"app:1", "app:1", ""},
 	} {
-		got := imageChange(fsm.Revision{Spec: fsm.Spec{Image: c.from}}, fsm.Revision{Spec: fsm.Spec{Image: c.to}})
+		got := imageChange(fsm.Revision{Spec: appspec.Spec{Image: c.from}},
+			fsm.Revision{Spec: appspec.Spec{Image: c.to}})
 		if got != c.want {
 			t.Errorf("from %s to %s: change = %q, want %q", c.from, c.to, got, c.want)
 		}

@@ -9,6 +9,7 @@ import (
 
 	"orch/agent/api/plan/shoptest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const undoCommand = "'orchctl rollback -p shop --with-data --to 1' returns to the checkpoint from "
@@ -55,7 +56,7 @@ func TestProjectRollbackPlan(t *testing.T) {
 	request := &fsm.DeploymentRequest{ID: "second", Command: fsm.CommandApply, Atomic: true}
 	db, _ := s.View().Service("db")
 	db.Spec.Image = "db:2"
-	for _, spec := range []fsm.Spec{db.Spec, shoptest.Spec("web", "web:2"), shoptest.Spec("worker", "web:2")} {
+	for _, spec := range []appspec.Spec{db.Spec, shoptest.Spec("web", "web:2"), shoptest.Spec("worker", "web:2")} {
 		s.Do(fsm.PutService{Spec: spec, Deployment: request})
 	}
 	s.Succeed("db")

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Change is a spec key whose value changes. Environment values are never shown.
@@ -37,7 +38,7 @@ func shortImageID(id string) string {
 
 // Diff lists the keys that differ between two specs, sorted. Environment values and file contents
 // are redacted, because they may be secret.
-func Diff(a, b fsm.Spec) []Change {
+func Diff(a, b appspec.Spec) []Change {
 	before, after := flattenSpec(a), flattenSpec(b)
 	out := []Change{}
 	for k, from := range before {
@@ -88,7 +89,7 @@ func redactValue(value, label string) string {
 }
 
 // flattenSpec maps keys such as scale.min to their JSON values. Files are keyed by their paths.
-func flattenSpec(s fsm.Spec) map[string]string {
+func flattenSpec(s appspec.Spec) map[string]string {
 	out := map[string]string{}
 	for _, f := range s.Files {
 		out["files."+f.Target] = fmt.Sprintf("%+v", f)
@@ -114,7 +115,7 @@ func flattenSpec(s fsm.Spec) map[string]string {
 
 	flattenJSON(out, "", top)
 	for key, value := range out {
-		if value == fmt.Sprint(fsm.Unlimited) && (key == "max_body" || strings.HasPrefix(key, "resources.")) {
+		if value == fmt.Sprint(appspec.Unlimited) && (key == "max_body" || strings.HasPrefix(key, "resources.")) {
 			out[key] = "unlimited"
 		}
 	}

@@ -6,18 +6,18 @@ import (
 	"strings"
 	"testing"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestDiffShowsShellOperatorsAsWritten(t *testing.T) {
-	got := Diff(fsm.Spec{}, fsm.Spec{Before: []string{`a && b <in >out \u0026`}})
+	got := Diff(appspec.Spec{}, appspec.Spec{Before: []string{`a && b <in >out \u0026`}})
 	if want := []Change{{"before", "", `["a && b <in >out \\u0026"]`}}; !slices.Equal(got, want) {
 		t.Errorf("changes = %v, want %v", got, want)
 	}
 }
 
 func TestDiffSpellsOutUnlimited(t *testing.T) {
-	got := Diff(fsm.Spec{MaxBody: 1}, fsm.Spec{MaxBody: fsm.Unlimited})
+	got := Diff(appspec.Spec{MaxBody: 1}, appspec.Spec{MaxBody: appspec.Unlimited})
 	if want := []Change{{"max_body", "1", "unlimited"}}; !slices.Equal(got, want) {
 		t.Errorf("changes = %v, want %v", got, want)
 	}
@@ -25,8 +25,8 @@ func TestDiffSpellsOutUnlimited(t *testing.T) {
 
 // A diff shows that files differ, but not their content.
 func TestFilesAreNotShownInADiff(t *testing.T) {
-	a := fsm.Spec{Files: []fsm.File{{Target: "/a", Content: "hunter2"}, {Target: "/b"}}}
-	b := fsm.Spec{Files: []fsm.File{{Target: "/a", Content: "hunter3"}, {Target: "/c", Content: "hunter4"}}}
+	a := appspec.Spec{Files: []appspec.File{{Target: "/a", Content: "hunter2"}, {Target: "/b"}}}
+	b := appspec.Spec{Files: []appspec.File{{Target: "/a", Content: "hunter3"}, {Target: "/c", Content: "hunter4"}}}
 	want := []Change{{"files./a", "(old value)", "(new value)"}, {"files./b", "(old value)", ""}, {"files./c", "", "(new value)"}}
 	if got := Diff(a, b); !slices.Equal(got, want) {
 		t.Errorf("changes = %v, want %v", got, want)
@@ -35,8 +35,8 @@ func TestFilesAreNotShownInADiff(t *testing.T) {
 
 // Environment values are hidden when they are added, changed or removed.
 func TestDiffHidesValues(t *testing.T) {
-	a := fsm.Spec{Env: map[string]string{"GONE": "hunter1", "OTHER": "hunter2", "SAME": "hunter3"}}
-	b := fsm.Spec{Env: map[string]string{"OTHER": "hunter4", "SAME": "hunter3", "NEW": "hunter5"}}
+	a := appspec.Spec{Env: map[string]string{"GONE": "hunter1", "OTHER": "hunter2", "SAME": "hunter3"}}
+	b := appspec.Spec{Env: map[string]string{"OTHER": "hunter4", "SAME": "hunter3", "NEW": "hunter5"}}
 	got := Diff(a, b)
 	want := []Change{{"env.GONE", "(old value)", ""}, {"env.NEW", "", "(new value)"}, {"env.OTHER", "(old value)", "(new value)"}}
 	if !slices.Equal(got, want) || strings.Contains(fmt.Sprint(got), "hunter") {
@@ -45,8 +45,8 @@ func TestDiffHidesValues(t *testing.T) {
 }
 
 func TestDiffShowsEachAlertRule(t *testing.T) {
-	got := Diff(fsm.Spec{Alert: fsm.AlertRules{Errors: "5%"}},
-		fsm.Spec{Alert: fsm.AlertRules{Errors: "off", P95: "2s"}})
+	got := Diff(appspec.Spec{Alert: appspec.AlertRules{Errors: "5%"}},
+		appspec.Spec{Alert: appspec.AlertRules{Errors: "off", P95: "2s"}})
 	if want := []Change{{"alert.errors", "5%", "off"}, {"alert.p95", "", "2s"}}; !slices.Equal(got, want) {
 		t.Errorf("changes = %v, want %v", got, want)
 	}

@@ -7,10 +7,11 @@ import (
 	"slices"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // ImageVolumeWarnings names the VOLUMEs among paths that the spec does not store.
-func ImageVolumeWarnings(spec fsm.Spec, paths []string) (warnings []string) {
+func ImageVolumeWarnings(spec appspec.Spec, paths []string) (warnings []string) {
 	var names []string
 	for _, v := range spec.Volumes {
 		names = append(names, v.Name)
@@ -29,7 +30,7 @@ func ImageVolumeWarnings(spec fsm.Spec, paths []string) (warnings []string) {
 }
 
 // takesOverImageVolume reports whether a volume gets the data of the image's VOLUME at its target.
-func takesOverImageVolume(v *fsm.State, spec fsm.Spec, volume fsm.Volume) bool {
+func takesOverImageVolume(v *fsm.State, spec appspec.Spec, volume appspec.Volume) bool {
 	if len(spec.Before) > 0 || len(v.Rows(spec.Name)) != 1 {
 		return false
 	}
@@ -39,12 +40,12 @@ func takesOverImageVolume(v *fsm.State, spec fsm.Spec, volume fsm.Volume) bool {
 
 // ImageVolumeTakeovers describes what happens to the data of each VOLUME that an update puts into a
 // volume.
-func ImageVolumeTakeovers(v *fsm.State, spec fsm.Spec, inUse []string) (notes []string) {
+func ImageVolumeTakeovers(v *fsm.State, spec appspec.Spec, inUse []string) (notes []string) {
 	for _, target := range inUse {
 		if !StoresPath(spec, target) {
 			continue
 		}
-		i := slices.IndexFunc(spec.Volumes, func(x fsm.Volume) bool { return path.Clean(x.Target) == target })
+		i := slices.IndexFunc(spec.Volumes, func(x appspec.Volume) bool { return path.Clean(x.Target) == target })
 		if i >= 0 && takesOverImageVolume(v, spec, spec.Volumes[i]) {
 			notes = append(notes, fmt.Sprintf("volume %s takes over the data that the container has in the image's VOLUME %s",
 				spec.Volumes[i].Name, target))
@@ -58,14 +59,14 @@ func ImageVolumeTakeovers(v *fsm.State, spec fsm.Spec, inUse []string) (notes []
 
 // StoresPath reports whether the spec says where a VOLUME is stored: something is mounted exactly
 // there, or the nearest mount above it is a volume. The engine follows the same rule.
-func StoresPath(spec fsm.Spec, target string) bool {
+func StoresPath(spec appspec.Spec, target string) bool {
 	for dir := target; dir != "/"; dir = path.Dir(dir) {
 		switch {
-		case slices.ContainsFunc(spec.Volumes, func(v fsm.Volume) bool { return path.Clean(v.Target) == dir }):
+		case slices.ContainsFunc(spec.Volumes, func(v appspec.Volume) bool { return path.Clean(v.Target) == dir }):
 			return true
-		case slices.ContainsFunc(spec.Bundles, func(b fsm.Bundle) bool { return b.Target == dir }):
+		case slices.ContainsFunc(spec.Bundles, func(b appspec.Bundle) bool { return b.Target == dir }):
 			return dir == target
-		case dir == "/tmp", slices.Contains(spec.Tmpfs, dir), slices.ContainsFunc(spec.Mounts, func(m fsm.Mount) bool { return m.Target == dir }):
+		case dir == "/tmp", slices.Contains(spec.Tmpfs, dir), slices.ContainsFunc(spec.Mounts, func(m appspec.Mount) bool { return m.Target == dir }):
 			return dir == target
 		}
 	}

@@ -3,13 +3,13 @@ package plan
 import (
 	"testing"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestStoresPath(t *testing.T) {
-	spec := fsm.Spec{
-		Volumes: []fsm.Volume{{Name: "db", Target: "/var/db"}}, Tmpfs: []string{"/run", "/var/db/cache"},
-		Mounts: []fsm.Mount{{Source: "/srv/media", Target: "/media"}},
+	spec := appspec.Spec{
+		Volumes: []appspec.Volume{{Name: "db", Target: "/var/db"}}, Tmpfs: []string{"/run", "/var/db/cache"},
+		Mounts: []appspec.Mount{{Source: "/srv/media", Target: "/media"}},
 	}
 	for target, want := range map[string]bool{
 		"/var/db": true, "/var/db/a/b": true, "/run": true, "/tmp": true, "/media": true,

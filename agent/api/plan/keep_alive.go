@@ -5,15 +5,15 @@ import (
 	"slices"
 	"strings"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // pumaCommandRE matches Puma and the server of Rails, also in a shell script, but not a task such as 'rails jobs:work'.
 var pumaCommandRE = regexp.MustCompile(`(^|[\s/;&"'])(puma|rails\s+(s|server))($|[\s;&"'])`)
 
 // keepAliveNote advises keep_alive for a new service that runs Puma, whose threads stay with kept connections.
-func keepAliveNote(spec fsm.Spec, p Plan) string {
-	servesHTTP1 := spec.Protocol != fsm.TCP && spec.Protocol != fsm.HTTP2 && !spec.RunOnce
+func keepAliveNote(spec appspec.Spec, p Plan) string {
+	servesHTTP1 := spec.Protocol != appspec.TCP && spec.Protocol != appspec.HTTP2 && !spec.RunOnce
 	if p.Base != 0 || spec.KeepAlive != nil || !servesHTTP1 {
 		return ""
 	}

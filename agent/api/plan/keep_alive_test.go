@@ -3,7 +3,7 @@ package plan
 import (
 	"testing"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestKeepAliveIsAdvisedForNewPumaServices(t *testing.T) {
@@ -14,7 +14,7 @@ func TestKeepAliveIsAdvisedForNewPumaServices(t *testing.T) {
 		"bin/rails solid_queue:start":            false,
 		"node /srv/puma/index.js":                false,
 	} {
-		spec := fsm.Spec{Command: []string{"sh", "-c", command}}
+		spec := appspec.Spec{Command: []string{"sh", "-c", command}}
 		if note := keepAliveNote(spec, Plan{}); (note != "") != want {
 			t.Errorf("%s: note = %q, want one: %v", command, note, want)
 		}

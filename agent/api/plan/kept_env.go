@@ -6,12 +6,13 @@ import (
 	"strings"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // resolveEnvSet returns the variables that a service has once spec is applied: its own, and those that its project
 // has kept for it.
-func resolveEnvSet(v *fsm.State, spec fsm.Spec) map[string]fsm.SetVariable {
-	var own map[string]fsm.SetVariable
+func resolveEnvSet(v *fsm.State, spec appspec.Spec) map[string]appspec.SetVariable {
+	var own map[string]appspec.SetVariable
 	if old, _ := v.Service(spec.Name); !old.Removing {
 		own = old.Spec.EnvSet
 	}
@@ -24,7 +25,7 @@ func resolveEnvSet(v *fsm.State, spec fsm.Spec) map[string]fsm.SetVariable {
 	return variables
 }
 
-func keptEnvNote(v *fsm.State, spec fsm.Spec) string {
+func keptEnvNote(v *fsm.State, spec appspec.Spec) string {
 	kept, returns := v.ReturningEnv(spec)
 	if !returns {
 		return ""

@@ -4,13 +4,14 @@ import (
 	"fmt"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // maxSuggestedWorkers keeps the suggested max_in_flight within the range of that key.
 const maxSuggestedWorkers = 500_000
 
 // maxInFlightNote suggests a limit for a service that says how many requests a container serves at once.
-func maxInFlightNote(v *fsm.State, spec fsm.Spec, p Plan) string {
+func maxInFlightNote(v *fsm.State, spec appspec.Spec, p Plan) string {
 	advice := MaxInFlightAdvice(spec)
 	if advice == "" || spec.Scale.Workers == 0 || p.Idle() || v.AtLevel() < fsm.ExplicitSettingsLevel {
 		return ""
@@ -22,8 +23,8 @@ func maxInFlightNote(v *fsm.State, spec fsm.Spec, p Plan) string {
 
 // MaxInFlightAdvice names the line that limits a service's requests. It is empty if the service has a limit, or
 // cannot have one. The line allows twice the workers, so that a worker's next request is already there.
-func MaxInFlightAdvice(spec fsm.Spec) string {
-	if spec.MaxInFlight != 0 || spec.Protocol == fsm.TCP || spec.RunOnce {
+func MaxInFlightAdvice(spec appspec.Spec) string {
+	if spec.MaxInFlight != 0 || spec.Protocol == appspec.TCP || spec.RunOnce {
 		return ""
 	}
 

@@ -6,24 +6,25 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestPlanWithWorkersSuggestsMaxInFlight(t *testing.T) {
 	const level = fsm.ExplicitSettingsLevel
-	workers := fsm.Scale{Workers: 4}
+	workers := appspec.Scale{Workers: 4}
 	for name, x := range map[string]struct {
-		spec  fsm.Spec
+		spec  appspec.Spec
 		base  uint64 // the plan creates revision 2
 		level int
 		want  bool
 	}{
-		"HTTP":            {fsm.Spec{Scale: workers}, 1, level, true},
-		"private HTTP/2":  {fsm.Spec{Scale: workers, Protocol: fsm.HTTP2, Private: true}, 1, level, true},
-		"unchanged":       {fsm.Spec{Scale: workers}, 2, level, false},
-		"below the level": {fsm.Spec{Scale: workers}, 1, level - 1, false},
-		"with a limit":    {fsm.Spec{Scale: workers, MaxInFlight: 5}, 1, level, false},
-		"TCP":             {fsm.Spec{Scale: workers, Protocol: fsm.TCP}, 1, level, false},
-		"without workers": {fsm.Spec{Scale: fsm.Scale{InFlight: 4}}, 1, level, false},
+		"HTTP":            {appspec.Spec{Scale: workers}, 1, level, true},
+		"private HTTP/2":  {appspec.Spec{Scale: workers, Protocol: appspec.HTTP2, Private: true}, 1, level, true},
+		"unchanged":       {appspec.Spec{Scale: workers}, 2, level, false},
+		"below the level": {appspec.Spec{Scale: workers}, 1, level - 1, false},
+		"with a limit":    {appspec.Spec{Scale: workers, MaxInFlight: 5}, 1, level, false},
+		"TCP":             {appspec.Spec{Scale: workers, Protocol: appspec.TCP}, 1, level, false},
+		"without workers": {appspec.Spec{Scale: appspec.Scale{InFlight: 4}}, 1, level, false},
 	} {
 		notes := Notes(&fsm.State{Level: x.level}, x.spec, Plan{Base: x.base, Revision: 2}, nil)
 

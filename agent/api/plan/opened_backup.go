@@ -9,10 +9,11 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // openedSteady is enough to notice a service that exits at once. An opened backup tests no release.
-const openedSteady = fsm.Duration(time.Second)
+const openedSteady = appspec.Duration(time.Second)
 
 // OpenOptions say which backup of a project is opened.
 type OpenOptions struct {
@@ -165,7 +166,7 @@ func (o *opener) chooseRevision(sv fsm.Service) (_ fsm.Revision, ranThen bool, r
 }
 
 // lackingData says which data of a service cannot be opened, and how to read them instead.
-func (o *opener) lackingData(spec fsm.Spec) (lacking []string) {
+func (o *opener) lackingData(spec appspec.Spec) (lacking []string) {
 	for _, volume := range spec.Volumes {
 		s, found := o.choice.snapshotOf(volume)
 		if s.Dump {
@@ -267,7 +268,7 @@ func (p Opening) Nodes(v *fsm.State) ([]string, error) {
 	for _, volume := range p.Volumes {
 		data.Sources[volume.Volume] = fsm.VolumeRecord{}
 	}
-	var specs []fsm.Spec
+	var specs []appspec.Spec
 	for _, put := range p.Puts {
 		specs = append(specs, put.Spec)
 	}

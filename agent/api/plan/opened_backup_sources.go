@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // StoredSnapshot is a backup or a checkpoint of one volume in the repository.
@@ -107,7 +108,7 @@ func restoreAsCommand(key, from string) string {
 }
 
 // newestOf returns the newest snapshot of a volume. Among replicas it prefers the first, as a rehearsal does.
-func newestOf(list []StoredSnapshot, volume fsm.Volume) (StoredSnapshot, bool) {
+func newestOf(list []StoredSnapshot, volume appspec.Volume) (StoredSnapshot, bool) {
 	i := slices.IndexFunc(list, func(s StoredSnapshot) bool { return s.Key == volume.Key(1) || s.Key == volume.Name })
 	if i < 0 {
 		i = slices.IndexFunc(list, func(s StoredSnapshot) bool { return s.volume() == volume.Name })
@@ -119,7 +120,7 @@ func newestOf(list []StoredSnapshot, volume fsm.Volume) (StoredSnapshot, bool) {
 }
 
 // snapshotOf returns what a volume is restored from.
-func (c backupChoice) snapshotOf(volume fsm.Volume) (StoredSnapshot, bool) {
+func (c backupChoice) snapshotOf(volume appspec.Volume) (StoredSnapshot, bool) {
 	for _, list := range [][]StoredSnapshot{c.named, c.requested, c.earlier} {
 		if s, found := newestOf(list, volume); found {
 			return s, true
@@ -141,7 +142,7 @@ func (c backupChoice) otherReplicas(chosen StoredSnapshot) (others []StoredSnaps
 }
 
 // isRequested reports whether the user has asked for the files of a volume.
-func (c backupChoice) isRequested(volume fsm.Volume) bool {
+func (c backupChoice) isRequested(volume appspec.Volume) bool {
 	s, found := newestOf(c.requested, volume)
 	return found && !s.Dump
 }

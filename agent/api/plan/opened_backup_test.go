@@ -10,6 +10,7 @@ import (
 
 	"orch/agent/api/plan/shoptest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // snapshot returns a backup of this moment.
@@ -40,8 +41,8 @@ func (s shop) wantOpening(want string, o OpenOptions, snapshots ...StoredSnapsho
 }
 
 func TestOpeningChoosesTheData(t *testing.T) {
-	s := newShop(t, shoptest.Spec("db", "db:1", fsm.Volume{Name: "data"}),
-		shoptest.Spec("web", "web:1", fsm.Volume{Name: "files"}))
+	s := newShop(t, shoptest.Spec("db", "db:1", appspec.Volume{Name: "data"}),
+		shoptest.Spec("web", "web:1", appspec.Volume{Name: "files"}))
 	at := func(hour time.Duration) time.Time { return time.Unix(0, 0).Add(hour * time.Hour) }
 	snapshots := []StoredSnapshot{
 		{ID: "a1", Key: "data", At: at(1), Current: true},
@@ -80,14 +81,14 @@ func TestOpeningChoosesTheData(t *testing.T) {
 
 func TestOpeningChoosesTheRevisionOfTheData(t *testing.T) {
 	s := newShop(t)
-	release := func(image string, mounts ...fsm.Mount) {
+	release := func(image string, mounts ...appspec.Mount) {
 		db, _ := s.View().Service("db")
 		db.Spec.Image, db.Spec.Mounts = image, mounts
 		s.Do(fsm.PutService{Spec: db.Spec})
 		s.Succeed("db")
 	}
 	first := s.snapshot("a1", "data")
-	release("db:2", fsm.Mount{Source: "/srv", Target: "/srv"})
+	release("db:2", appspec.Mount{Source: "/srv", Target: "/srv"})
 	second := s.snapshot("a2", "data")
 	s.wantOpening("[data=a1 db:1]", OpenOptions{}, first)
 	s.wantOpening("service db: it mounts the host path /srv", OpenOptions{}, second)
@@ -113,8 +114,8 @@ func TestOpeningNamesAFailedRevisionThatMayHaveRun(t *testing.T) {
 }
 
 func TestOpeningTakesTheNamedReplica(t *testing.T) {
-	s := newShop(t, shoptest.Spec("db", "db:1", fsm.Volume{Name: "data", Scope: fsm.ScopeReplica}))
-	first, second := s.snapshot("a1", fsm.VolumeKey("data", 1)), s.snapshot("b2", fsm.VolumeKey("data", 2))
+	s := newShop(t, shoptest.Spec("db", "db:1", appspec.Volume{Name: "data", Scope: appspec.ScopeReplica}))
+	first, second := s.snapshot("a1", appspec.VolumeKey("data", 1)), s.snapshot("b2", appspec.VolumeKey("data", 2))
 	first.Checkpoint, second.Checkpoint = 5, 5
 	s.wantOpening(first.Key+"=cp-5 db:1] [volume "+second.Key+" is left out", OpenOptions{From: "cp-5"}, first, second)
 	s.wantOpening("open it with --from b2", OpenOptions{}, first, second)
@@ -123,18 +124,18 @@ func TestOpeningTakesTheNamedReplica(t *testing.T) {
 
 func TestOpeningRunsNothingThatChangesTheData(t *testing.T) {
 	s := newShop(t)
-	migrate := shoptest.Spec("migrate", "web:2", fsm.Volume{Name: "data"})
+	migrate := shoptest.Spec("migrate", "web:2", appspec.Volume{Name: "data"})
 	migrate.RunOnce = true
-	web := shoptest.Spec("web", "web:2", fsm.Volume{Name: "cache", Scope: fsm.ScopeNode})
-	web.Before, web.Jobs = []string{"migrate"}, map[string]fsm.Job{"mail": {}}
-	web.DependsOn = map[string]string{"db": fsm.ConditionHealthy, "migrate": fsm.ConditionCompleted}
+	web := shoptest.Spec("web", "web:2", appspec.Volume{Name: "cache", Scope: appspec.ScopeNode})
+	web.Before, web.Jobs = []string{"migrate"}, map[string]appspec.Job{"mail": {}}
+	web.DependsOn = map[string]string{"db": appspec.ConditionHealthy, "migrate": appspec.ConditionCompleted}
 	s.Do(fsm.PutService{Spec: migrate}, fsm.PutService{Spec: web})
 	backup := s.snapshot("a1", "data")
 	s.wantOpening("[data=a1 db:1]", OpenOptions{}, backup)
 	s.wantOpening("one-time service", OpenOptions{Services: []string{"migrate"}}, backup)
 	p, err := s.planOpening(OpenOptions{Services: []string{"db", "web"}}, backup)
 	got := p.Puts["web"].Spec
-	waitsOnlyForDB := maps.Equal(got.DependsOn, map[string]string{"shop-b-db": fsm.ConditionHealthy})
+	waitsOnlyForDB := maps.Equal(got.DependsOn, map[string]string{"shop-b-db": appspec.ConditionHealthy})
 	if err != nil || len(got.Before)+len(got.Jobs) > 0 || !waitsOnlyForDB {
 		t.Errorf("web = %+v, %v; want no before command or job, and only a wait for its own db", got, err)
 	}

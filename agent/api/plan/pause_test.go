@@ -5,25 +5,26 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestPlanNamesTheKeysThatAvoidThePause(t *testing.T) {
 	for _, c := range []struct {
 		want         string
 		rows         int
-		edit, follow func(*fsm.Spec)
+		edit, follow func(*appspec.Spec)
 	}{
-		{"remove rollout.order", 1, func(s *fsm.Spec) { s.Rollout.Order = fsm.StopFirst }, func(s *fsm.Spec) { s.Rollout.Order = "" }},
+		{"remove rollout.order", 1, func(s *appspec.Spec) { s.Rollout.Order = appspec.StopFirst }, func(s *appspec.Spec) { s.Rollout.Order = "" }},
 		{"x-orch: {rollout: {order: start-first}}", 1,
-			func(s *fsm.Spec) { s.Rollout.Order, s.Source.Compose = fsm.StopFirst, true }, func(s *fsm.Spec) { s.Rollout.Order = "" }},
+			func(s *appspec.Spec) { s.Rollout.Order, s.Source.Compose = appspec.StopFirst, true }, func(s *appspec.Spec) { s.Rollout.Order = "" }},
 		{"rollout: {parallel: 1}", 2,
-			func(s *fsm.Spec) { s.Rollout.Order, s.Rollout.Parallel, s.Scale.Max = fsm.StopFirst, 2, 2 }, func(s *fsm.Spec) { s.Rollout.Parallel = 1 }},
+			func(s *appspec.Spec) { s.Rollout.Order, s.Rollout.Parallel, s.Scale.Max = appspec.StopFirst, 2, 2 }, func(s *appspec.Spec) { s.Rollout.Parallel = 1 }},
 		{"write to media at once (never a database's files), set scale: {max: 2, cpu: 60} on the service, and scope: cluster", 1,
-			func(s *fsm.Spec) {
-				s.Volumes = []fsm.Volume{{Name: "media", Target: "/media", Scope: fsm.ScopeCluster}}
-			}, func(s *fsm.Spec) { s.Scale.Max = 2 }},
+			func(s *appspec.Spec) {
+				s.Volumes = []appspec.Volume{{Name: "media", Target: "/media", Scope: appspec.ScopeCluster}}
+			}, func(s *appspec.Spec) { s.Scale.Max = 2 }},
 	} {
-		spec := fsm.Spec{Name: "web", Image: "web:1", Scale: fsm.Scale{Min: 1, Max: 1}}.WithDefaults()
+		spec := appspec.Spec{Name: "web", Image: "web:1", Scale: appspec.Scale{Min: 1, Max: 1}}.WithDefaults()
 		c.edit(&spec)
 		v := &fsm.State{Level: fsm.NewestLevel, Services: []fsm.Service{{Name: "web", Spec: spec, Revisions: []fsm.Revision{{Number: 1, Build: 1, Spec: spec}}}}}
 		for n := range c.rows {

@@ -6,11 +6,12 @@ import (
 	"slices"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // PlacementWarnings says why containers of a spec would not run, or not where it asks for. unplaced
 // has the first container of each service that no node can take once the spec is applied.
-func PlacementWarnings(v *fsm.State, spec fsm.Spec, unplaced map[string]fsm.Container) []string {
+func PlacementWarnings(v *fsm.State, spec appspec.Spec, unplaced map[string]fsm.Container) []string {
 	if row, ok := unplaced[spec.Name]; ok {
 		return []string{fmt.Sprintf("%s/%d cannot be placed: %s", spec.Name, row.Number, row.Reason)}
 	}
@@ -21,7 +22,7 @@ func PlacementWarnings(v *fsm.State, spec fsm.Spec, unplaced map[string]fsm.Cont
 }
 
 // MountWarnings names the mounts of a spec that no node allows. allowed has the sources by node.
-func MountWarnings(spec fsm.Spec, allowed map[string][]string) (out []string) {
+func MountWarnings(spec appspec.Spec, allowed map[string][]string) (out []string) {
 	sources := slices.Concat(slices.Collect(maps.Values(allowed))...)
 	for _, m := range spec.Mounts {
 		if !slices.Contains(sources, m.Source) {
@@ -33,7 +34,7 @@ func MountWarnings(spec fsm.Spec, allowed map[string][]string) (out []string) {
 
 // memoryWarning returns a warning if the containers of a spec do not fit on the nodes, and
 // otherwise "". Only explicit limits count. after is the state with the spec applied.
-func memoryWarning(v, after *fsm.State, spec fsm.Spec) string {
+func memoryWarning(v, after *fsm.State, spec appspec.Spec) string {
 	limit := spec.Resources.ExplicitMemoryMiB()
 	if limit == 0 {
 		return ""
@@ -71,9 +72,9 @@ func memoryWarning(v, after *fsm.State, spec fsm.Spec) string {
 }
 
 // mayRun reports whether a node can get containers of a spec, given its labels and their cluster volumes.
-func mayRun(v *fsm.State, spec fsm.Spec, n fsm.Node) bool {
+func mayRun(v *fsm.State, spec appspec.Spec, n fsm.Node) bool {
 	for _, volume := range spec.Volumes {
-		if r, _ := v.Volume(volume.Name); v.ScopeOf(volume) == fsm.ScopeCluster && r.Node != "" {
+		if r, _ := v.Volume(volume.Name); v.ScopeOf(volume) == appspec.ScopeCluster && r.Node != "" {
 			return v.SameLocation(r.Node, n.ID)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestPlanWarnsWhenAContainerFitsNowhere(t *testing.T) {
@@ -15,24 +16,25 @@ func TestPlanWarnsWhenAContainerFitsNowhere(t *testing.T) {
 			{ID: "n2", Status: fsm.NodeAlive, MemoryMiB: 900, Labels: "size=small"},
 			{ID: "n3", Status: fsm.NodeDead, MemoryMiB: 64000},
 		},
-		Services:   []fsm.Service{{Name: "db", Spec: fsm.Spec{Name: "db", Resources: fsm.Resources{MemoryMiB: 2000}}}},
+		Services: []fsm.Service{{Name: "db", Spec: appspec.Spec{Name: "db",
+			Resources: appspec.Resources{MemoryMiB: 2000}}}},
 		Containers: []fsm.Container{{Service: "db", Number: 1, Node: "n1", Desired: fsm.Running}},
 	}
 	small := map[string]string{"size": "small"}
 	for name, c := range map[string]struct {
-		resources  fsm.Resources
+		resources  appspec.Resources
 		containers int
 		nodes      map[string]string
 		want       string
 	}{
-		"fits":                          {fsm.Resources{MemoryMiB: 900}, 3, nil, ""},
-		"larger than every node":        {fsm.Resources{MemoryMiB: 5000}, 1, nil, "n1, has 4000 MiB"},
-		"larger than its own nodes":     {fsm.Resources{MemoryMiB: 1000}, 1, small, "n2, has 900 MiB"},
-		"other services use the memory": {fsm.Resources{MemoryMiB: 1500}, 2, nil, "enough memory for only 1 of 2 replicas"},
-		"the default limit":             {fsm.Resources{}, 20, small, ""},
-		"Compose's default limit":       {fsm.Resources{MemoryMiB: 1024, Pids: 1024}, 1, small, ""},
+		"fits":                          {appspec.Resources{MemoryMiB: 900}, 3, nil, ""},
+		"larger than every node":        {appspec.Resources{MemoryMiB: 5000}, 1, nil, "n1, has 4000 MiB"},
+		"larger than its own nodes":     {appspec.Resources{MemoryMiB: 1000}, 1, small, "n2, has 900 MiB"},
+		"other services use the memory": {appspec.Resources{MemoryMiB: 1500}, 2, nil, "enough memory for only 1 of 2 replicas"},
+		"the default limit":             {appspec.Resources{}, 20, small, ""},
+		"Compose's default limit":       {appspec.Resources{MemoryMiB: 1024, Pids: 1024}, 1, small, ""},
 	} {
-		spec := fsm.Spec{Name: "web", Image: "web", Resources: c.resources, Nodes: c.nodes, Scale: fsm.Scale{Min: c.containers}}.WithDefaults()
+		spec := appspec.Spec{Name: "web", Image: "web", Resources: c.resources, Nodes: c.nodes, Scale: appspec.Scale{Min: c.containers}}.WithDefaults()
 		if got := Service(v, spec, fsm.Image{}, false, parseAllow).Memory; !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%s: warning = %q, want %q", name, got, c.want)
 		}

@@ -9,6 +9,7 @@ import (
 	"errors"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // ErrBadRequest means that the request is invalid.
@@ -21,14 +22,14 @@ func Try(v *fsm.State, c fsm.Command) (*fsm.State, error) {
 }
 
 // StateWithSpec returns the state after applying spec, or v if the spec is refused.
-func StateWithSpec(v *fsm.State, spec fsm.Spec) *fsm.State {
+func StateWithSpec(v *fsm.State, spec appspec.Spec) *fsm.State {
 	c := fsm.PutService{Spec: spec, Shadowed: true, DataFrom: spec.Source.DataFrom, Marks: spec.Source.Marks}
 	next, _ := Try(v, c)
 	return next
 }
 
 // TrySpec returns the state after applying one of several specs, or its conflict with the earlier ones.
-func TrySpec(v *fsm.State, spec fsm.Spec) (*fsm.State, error) {
+func TrySpec(v *fsm.State, spec appspec.Spec) (*fsm.State, error) {
 	if err := v.CheckDependencies(spec); err != nil {
 		return nil, err
 	}
@@ -36,7 +37,7 @@ func TrySpec(v *fsm.State, spec fsm.Spec) (*fsm.State, error) {
 }
 
 // SpecCommand returns the command that TrySpec tries.
-func SpecCommand(v *fsm.State, spec fsm.Spec) fsm.PutService {
+func SpecCommand(v *fsm.State, spec appspec.Spec) fsm.PutService {
 	spec.Separated.Services = resolveSeparated(v, spec)
 	spec.EnvSet = resolveEnvSet(v, spec)
 	// The plan of each spec has checked what it may share.

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // PlanPortMove is a container that is replaced by one on another port, so that its own can be
@@ -18,7 +19,7 @@ type PlanPortMove struct {
 
 // planPortMoves lists the containers of other services that spec displaces. after is v with spec
 // applied.
-func planPortMoves(v, after *fsm.State, spec fsm.Spec) (moves []PlanPortMove) {
+func planPortMoves(v, after *fsm.State, spec appspec.Spec) (moves []PlanPortMove) {
 	if !spec.PublishesContainerPort() {
 		return nil
 	}
@@ -59,7 +60,7 @@ func nextPorts(v *fsm.State, base, n int) []int {
 	for _, c := range v.Containers {
 		port = max(port, c.Port, c.NextPort)
 	}
-	for i := 0; i < n && port <= fsm.MaxPort; port++ {
+	for i := 0; i < n && port <= appspec.MaxPort; port++ {
 		if !unavailable[port] {
 			ports[i] = port
 			i++

@@ -6,11 +6,12 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestPlanAnnouncesPortMoves(t *testing.T) {
 	db := privateSpec("db")
-	db.Rollout.Order = fsm.StopFirst
+	db.Rollout.Order = appspec.StopFirst
 	v := applyAll(t, fsm.PutService{Spec: db}, fsm.PutService{Spec: privateSpec("app")},
 		fsm.Place{Service: "db", Number: 1, Node: "n1", Port: 8000},
 		fsm.Place{Service: "app", Number: 1, Node: "n1", Port: 8001}, fsm.Place{Service: "app", Number: 2, Node: "n1", Port: 8002})
@@ -30,9 +31,9 @@ func TestPlanAnnouncesPortMoves(t *testing.T) {
 }
 
 func TestPlanWarnsOfStaleAliases(t *testing.T) {
-	spec := func(project, name string, aliases ...string) fsm.Spec {
+	spec := func(project, name string, aliases ...string) appspec.Spec {
 		s := privateSpec(name)
-		s.Project, s.Aliases, s.DefaultsLevel = project, aliases, fsm.ComposeLevel
+		s.Project, s.Aliases, s.DefaultsLevel = project, aliases, appspec.ComposeLevel
 		return s
 	}
 	earlier := spec("shop", "earlier")
@@ -46,10 +47,10 @@ func TestPlanWarnsOfStaleAliases(t *testing.T) {
 	}
 }
 
-func privateSpec(name string, ports ...int) fsm.Spec {
-	spec := fsm.Spec{Name: name, Image: "x", Private: true}.WithDefaults()
+func privateSpec(name string, ports ...int) appspec.Spec {
+	spec := appspec.Spec{Name: name, Image: "x", Private: true}.WithDefaults()
 	for _, p := range ports {
-		spec.Ports = append(spec.Ports, fsm.PublishedPort{Public: p, Container: 80})
+		spec.Ports = append(spec.Ports, appspec.PublishedPort{Public: p, Container: 80})
 	}
 	return spec
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // PreviewData says which volumes of a preview get a copy of the parent's, and where.
@@ -24,7 +25,7 @@ type PreviewData struct {
 }
 
 // NewPreviewData plans the copy for a preview with those specs.
-func NewPreviewData(v *fsm.State, project string, specs []fsm.Spec) (p PreviewData, err error) {
+func NewPreviewData(v *fsm.State, project string, specs []appspec.Spec) (p PreviewData, err error) {
 	if err := v.CheckPreviewData(project); err != nil {
 		return p, err
 	}
@@ -70,7 +71,7 @@ func (p *PreviewData) checkUnmatched(v *fsm.State, project string) error {
 	return nil
 }
 
-func (p *PreviewData) addVolume(v *fsm.State, project string, volume fsm.Volume) error {
+func (p *PreviewData) addVolume(v *fsm.State, project string, volume appspec.Volume) error {
 	key := volume.Key(1)
 	if owner, _ := v.VolumeOwner(volume.Name); owner != project {
 		return fmt.Errorf("%w: %.80q in %s", fsm.ErrNoSuchVolume, volume.Name, project)
@@ -108,14 +109,14 @@ func (p *PreviewData) addVolume(v *fsm.State, project string, volume fsm.Volume)
 
 // suitableNodes returns the nodes on which the users of the copies can run. Those may also mount volumes
 // that already have a node, directly or through other services.
-func (p *PreviewData) suitableNodes(v *fsm.State, specs []fsm.Spec) (nodes []string, err error) {
+func (p *PreviewData) suitableNodes(v *fsm.State, specs []appspec.Spec) (nodes []string, err error) {
 	users, together := p.mountedWithCopies(specs)
 	for _, n := range v.Nodes {
 		elsewhere := func(r fsm.VolumeRecord) bool {
 			return together[r.Key] && !v.SameLocation(cmp.Or(r.Node, r.Copy.To, n.ID), n.ID)
 		}
 		if n.Status == fsm.NodeAlive && !n.Leaving() && !slices.ContainsFunc(v.Volumes, elsewhere) &&
-			!slices.ContainsFunc(users, func(s fsm.Spec) bool { return !n.Matches(s) }) {
+			!slices.ContainsFunc(users, func(s appspec.Spec) bool { return !n.Matches(s) }) {
 			nodes = append(nodes, n.ID)
 		}
 	}
@@ -127,7 +128,7 @@ func (p *PreviewData) suitableNodes(v *fsm.State, specs []fsm.Spec) (nodes []str
 }
 
 // mountedWithCopies returns the services and volumes that have to be on the node of the copies.
-func (p *PreviewData) mountedWithCopies(specs []fsm.Spec) (users []fsm.Spec, together map[string]bool) {
+func (p *PreviewData) mountedWithCopies(specs []appspec.Spec) (users []appspec.Spec, together map[string]bool) {
 	mounters := map[string][]int{}
 	for i, spec := range specs {
 		for _, x := range spec.Volumes {
@@ -158,7 +159,7 @@ func (p *PreviewData) mountedWithCopies(specs []fsm.Spec) (users []fsm.Spec, tog
 		users = append(users, specs[i])
 
 		for _, x := range specs[i].Volumes {
-			if x.Scope != fsm.ScopeNode {
+			if x.Scope != appspec.ScopeNode {
 				add(x.Key(1))
 			}
 		}

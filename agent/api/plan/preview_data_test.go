@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestPreviewDataChoosesVolumesAndNodes(t *testing.T) {
@@ -20,9 +21,9 @@ func TestPreviewDataChoosesVolumesAndNodes(t *testing.T) {
 		Nodes: []fsm.Node{{ID: "n1", Status: fsm.NodeAlive}, {ID: "n2", Status: fsm.NodeAlive}, {ID: "n3", Status: fsm.NodeDead}},
 		Projects: []fsm.Project{{Name: "shop", Settings: fsm.ProjectSettings{Previews: fsm.PreviewSettings{Data: true, Allow: []string{"192.0.2.1"}}}},
 			{Name: "shop-p", Isolated: true, Preview: fsm.Preview{Parent: "shop", Name: "p"}}},
-		Separated: []fsm.SeparatedProject{{Project: "shop", Names: fsm.Separated{Volumes: map[string]string{"db": "shop-db"}}},
-			{Project: "shop-p", Names: fsm.Separated{Volumes: own}}},
-		Services:    []fsm.Service{{Name: "web", Spec: fsm.Spec{Project: "shop", Volumes: []fsm.Volume{{Name: "spread"}, {Name: "cache", Scope: fsm.ScopeNode}}}}},
+		Separated: []fsm.SeparatedProject{{Project: "shop", Names: appspec.Separated{Volumes: map[string]string{"db": "shop-db"}}},
+			{Project: "shop-p", Names: appspec.Separated{Volumes: own}}},
+		Services:    []fsm.Service{{Name: "web", Spec: appspec.Spec{Project: "shop", Volumes: []appspec.Volume{{Name: "spread"}, {Name: "cache", Scope: appspec.ScopeNode}}}}},
 		Directories: []fsm.VolumeDirectory{{Key: "cache", Node: "n1"}, {Key: "spread", Node: "n1"}},
 		Volumes: []fsm.VolumeRecord{ready("db", "other", "n1"), ready("down", "shop", "n3"), ready("foreign", "other", "n1"),
 			{Key: "fresh", Project: "shop", State: fsm.VolumeNew}, ready("plain", "shop", "n1"), ready("replicas.1", "shop", "n1"),
@@ -45,12 +46,12 @@ func TestPreviewDataChoosesVolumesAndNodes(t *testing.T) {
 		"spread":                   "spread of shop has a directory on each node",
 		"db, notreservedbypreview": "no such volume",
 	} {
-		var specs []fsm.Spec
+		var specs []appspec.Spec
 		for names := range strings.SplitSeq(services, ",") {
-			var spec fsm.Spec
+			var spec appspec.Spec
 			for _, name := range strings.Fields(names) {
-				scope := map[string]string{"replicas": fsm.ScopeReplica}[name]
-				spec.Volumes = append(spec.Volumes, fsm.Volume{Name: "shop-p-" + name, Scope: scope})
+				scope := map[string]string{"replicas": appspec.ScopeReplica}[name]
+				spec.Volumes = append(spec.Volumes, appspec.Volume{Name: "shop-p-" + name, Scope: scope})
 			}
 			specs = append(specs, spec)
 		}

@@ -7,10 +7,11 @@ import (
 	"strings"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // checkProject refuses a spec that would take over another project's service or volume.
-func checkProject(v *fsm.State, spec fsm.Spec, keepProject bool) error {
+func checkProject(v *fsm.State, spec appspec.Spec, keepProject bool) error {
 	if owner := otherOwner(v, spec); owner != "" && keepProject {
 		return fmt.Errorf("%w: service %s belongs to project %s: apply the file again, with --separate or --adopt",
 			fsm.ErrProjectConflict, spec.Name, owner)
@@ -18,7 +19,7 @@ func checkProject(v *fsm.State, spec fsm.Spec, keepProject bool) error {
 	return checkPlainNames(v, spec)
 }
 
-func takeoverNote(v *fsm.State, spec fsm.Spec) string {
+func takeoverNote(v *fsm.State, spec appspec.Spec) string {
 	if owner := otherOwner(v, spec); owner != "" {
 		return fmt.Sprintf("this replaces service %s of project %s", spec.Name, owner)
 	}
@@ -26,9 +27,9 @@ func takeoverNote(v *fsm.State, spec fsm.Spec) string {
 }
 
 // sharedWithNote names the entries of shared_with that are no project, and so may be misspelled.
-func sharedWithNote(v *fsm.State, spec fsm.Spec) string {
+func sharedWithNote(v *fsm.State, spec appspec.Spec) string {
 	unknown := slices.DeleteFunc(slices.Clone(spec.SharedWith), func(name string) bool {
-		_, exists := v.Project(strings.TrimPrefix(name, fsm.PreviewsPrefix))
+		_, exists := v.Project(strings.TrimPrefix(name, appspec.PreviewsPrefix))
 		return exists || name == spec.Project
 	})
 	if len(unknown) == 0 {
@@ -38,7 +39,7 @@ func sharedWithNote(v *fsm.State, spec fsm.Spec) string {
 }
 
 // otherOwner returns the project that a spec would take its service from, or "".
-func otherOwner(v *fsm.State, spec fsm.Spec) string {
+func otherOwner(v *fsm.State, spec appspec.Spec) string {
 	if old, ok := v.Service(spec.Name); ok && !old.Removing && old.Spec.Project != spec.Project {
 		return old.Spec.Project
 	}
@@ -47,7 +48,7 @@ func otherOwner(v *fsm.State, spec fsm.Spec) string {
 
 // checkPlainNames refuses a name that the spec's project has been separated from. Such a spec
 // would replace the other project's service or mount its data.
-func checkPlainNames(v *fsm.State, spec fsm.Spec) error {
+func checkPlainNames(v *fsm.State, spec appspec.Spec) error {
 	names := v.SeparatedNames(spec.Project)
 	isPlain := func(names map[string]string, name string) bool {
 		return names[name] != "" && !slices.Contains(slices.Collect(maps.Values(names)), name)
@@ -77,7 +78,7 @@ func checkPlainNames(v *fsm.State, spec fsm.Spec) error {
 
 // resolveSeparated returns the separated services to store in a spec. In an isolated project they
 // never change, because that would replace the containers; see fsm.State.WithProjectNames.
-func resolveSeparated(v *fsm.State, spec fsm.Spec) map[string]string {
+func resolveSeparated(v *fsm.State, spec appspec.Spec) map[string]string {
 	switch old, exists := v.Service(spec.Name); {
 	case !v.IsIsolated(spec.Project):
 		return spec.Separated.Services

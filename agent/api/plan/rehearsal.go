@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Rehearsal turns the command that would deploy a service into one that adds it, stopped, to a rehearsal. The
@@ -60,21 +61,21 @@ func Rehearsal(v *fsm.State, project string, c fsm.PutService) (_ fsm.PutService
 }
 
 // withoutOutsideEffects leaves one private container, which stops at once because its data are thrown away.
-func withoutOutsideEffects(spec fsm.Spec) fsm.Spec {
+func withoutOutsideEffects(spec appspec.Spec) appspec.Spec {
 	spec.Private, spec.Hosts, spec.Routes, spec.Redirect, spec.PublicPort, spec.Ports = true, nil, nil, nil, 0, nil
 	spec.Jobs, spec.SharedWith, spec.Scale.Min, spec.Scale.Max = nil, nil, 1, 1
-	spec.Drain, spec.Grace = fsm.Duration(time.Second), fsm.Duration(time.Second)
+	spec.Drain, spec.Grace = appspec.Duration(time.Second), appspec.Duration(time.Second)
 	return spec
 }
 
 // withRehearsalNames renames a service, its volumes and its dependencies. In the rehearsal's containers, the
 // service has both its name in the file and that of the original.
-func withRehearsalNames(v *fsm.State, project string, original fsm.Spec) fsm.Spec {
+func withRehearsalNames(v *fsm.State, project string, original appspec.Spec) appspec.Spec {
 	spec, inFile := original, original.NameInFile()
 	spec.Name, spec.Project = fsm.SeparatedName(project, inFile, 0), project
 	spec.DependsOn, spec.Volumes = map[string]string{}, nil
 	spec.Hostname = original.HostnameOf(1) // some programs, such as RabbitMQ, find their data by it
-	spec.Separated = fsm.Separated{Services: map[string]string{inFile: spec.Name}}
+	spec.Separated = appspec.Separated{Services: map[string]string{inFile: spec.Name}}
 
 	if original.Name != inFile && !slices.Contains(spec.Aliases, original.Name) {
 		spec.Aliases = append(slices.Clip(spec.Aliases), original.Name)
@@ -88,12 +89,12 @@ func withRehearsalNames(v *fsm.State, project string, original fsm.Spec) fsm.Spe
 
 	for _, x := range original.Volumes {
 		name := fsm.SeparatedName(project, x.Name, 0)
-		spec.Separated = spec.Separated.With(fsm.Separated{Volumes: map[string]string{x.Name: name}})
+		spec.Separated = spec.Separated.With(appspec.Separated{Volumes: map[string]string{x.Name: name}})
 		x.Scope = cmp.Or(x.Scope, v.ScopeOf(x)) // looked up by the original name
 		x.Name = name
 		x.Backup = nil
 		x.RestoreAfter = 0
-		if x.IfLost == fsm.IfLostRestore {
+		if x.IfLost == appspec.IfLostRestore {
 			x.IfLost = ""
 		}
 
@@ -114,7 +115,7 @@ func rehearsedName(v *fsm.State, project, original string) string {
 }
 
 // checkRehearsalVolume refuses a volume whose copy would not show what the deployment does to the original.
-func checkRehearsalVolume(v *fsm.State, project string, volume fsm.Volume, source fsm.VolumeRecord) error {
+func checkRehearsalVolume(v *fsm.State, project string, volume appspec.Volume, source fsm.VolumeRecord) error {
 	if source.Key != "" {
 		return v.CheckRehearsalCopy(source)
 	}

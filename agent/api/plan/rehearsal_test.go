@@ -11,6 +11,7 @@ import (
 
 	"orch/agent/api/plan/shoptest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // rehearse creates the rehearsal shop-r unless it exists, and adds a service. The result is zero if it does not run.
@@ -28,7 +29,7 @@ func (s shop) rehearse(c fsm.PutService) fsm.Service {
 	return sv
 }
 
-func putWithImage(spec fsm.Spec, image string) fsm.PutService {
+func putWithImage(spec appspec.Spec, image string) fsm.PutService {
 	spec.Image = image
 	return fsm.PutService{Spec: spec}
 }
@@ -37,7 +38,7 @@ func TestRehearsalRunsOneStoppedPrivateContainer(t *testing.T) {
 	s, web := newShop(t), shoptest.Spec("web", "web:2")
 	web.Private, web.Hosts, web.Routes = false, []string{"shop.example"}, []string{"/"}
 	web.SharedWith = []string{"blog"}
-	web.Ports, web.Jobs = []fsm.PublishedPort{{Public: 2222, Container: 22}}, map[string]fsm.Job{"mail": {}}
+	web.Ports, web.Jobs = []appspec.PublishedPort{{Public: 2222, Container: 22}}, map[string]appspec.Job{"mail": {}}
 	web.Redirect = map[string]string{"www.shop.example": "https://shop.example"}
 	web.Scale.Min, web.Scale.Max, web.Resources.MemoryMiB = 3, 9, 4096
 	sv := s.rehearse(fsm.PutService{Spec: web}) // the state machine refuses whatever would reach outside
@@ -78,7 +79,7 @@ func TestRehearsalRunsOnlyWhatTheDeploymentWould(t *testing.T) {
 	web.Before, seed.RunOnce = []string{"migrate"}, true
 	scaled, dependent, pending := web, shoptest.Spec("new", "new:1"), shoptest.Spec("pending", "pending:1")
 	scaled.Scale.Min, dependent.Before = 2, web.Before
-	dependent.DependsOn = map[string]string{"seed": fsm.ConditionCompleted}
+	dependent.DependsOn = map[string]string{"seed": appspec.ConditionCompleted}
 	for _, c := range []struct {
 		put          fsm.PutService
 		runs, before bool
@@ -124,12 +125,12 @@ func TestRehearsalKeepsNamesAndDependencies(t *testing.T) {
 			db.Name, db.Separated.Services = "shop-db", map[string]string{"db": "shop-db"}
 			web.Name, web.Separated.Services = "shop-web", map[string]string{"web": "shop-web"}
 		}
-		web.DependsOn = map[string]string{db.Name: fsm.ConditionHealthy, "other": fsm.ConditionStarted}
+		web.DependsOn = map[string]string{db.Name: appspec.ConditionHealthy, "other": appspec.ConditionStarted}
 		names := s.rehearse(fsm.PutService{Spec: db}).Spec.OwnNames()
 		if !slices.Contains(names, "db") || !slices.Contains(names, db.Name) {
 			t.Errorf("%s: the database is called %q, want db and %s", kind, names, db.Name)
 		}
-		got, want := s.rehearse(fsm.PutService{Spec: web}), map[string]string{"shop-r-db": fsm.ConditionHealthy}
+		got, want := s.rehearse(fsm.PutService{Spec: web}), map[string]string{"shop-r-db": appspec.ConditionHealthy}
 		if got.Name != "shop-r-web" || !maps.Equal(got.Spec.DependsOn, want) {
 			t.Errorf("%s: %s depends on %v, want shop-r-web and %v", kind, got.Name, got.Spec.DependsOn, want)
 		}
@@ -139,7 +140,8 @@ func TestRehearsalKeepsNamesAndDependencies(t *testing.T) {
 func TestRehearsalRefusesADependencyThatWouldBlockTheDeployment(t *testing.T) {
 	seed := shoptest.Spec("seed", "seed:1")
 	seed.RunOnce = true
-	for name, condition := range map[string]string{"seed": fsm.ConditionCompleted, "paused": fsm.ConditionStarted} {
+	for name, condition := range map[string]string{"seed": appspec.ConditionCompleted,
+		"paused": appspec.ConditionStarted} {
 		s, web := newShop(t, shoptest.Spec("paused", "paused:1")), shoptest.Spec("web", "web:2")
 		s.Do(fsm.StopService{Service: "paused", Stopped: true}, fsm.PutService{Spec: seed},
 			fsm.Place{Service: "seed", Number: 1, Node: "n1", Port: 8100},
@@ -160,10 +162,10 @@ func TestRehearsalRefusesHostMountsAndOtherProjects(t *testing.T) {
 	s, web := newShop(t), shoptest.Spec("web", "web:1")
 	s.rehearse(fsm.PutService{Spec: web})
 	mounting, foreign := web, shoptest.Spec("blog", "blog:1")
-	mounting.Mounts, foreign.Project = []fsm.Mount{{Source: "/srv", Target: "/srv"}}, "blog"
+	mounting.Mounts, foreign.Project = []appspec.Mount{{Source: "/srv", Target: "/srv"}}, "blog"
 	for _, c := range []struct {
 		project string
-		spec    fsm.Spec
+		spec    appspec.Spec
 		want    error
 	}{
 		{"shop-r", mounting, ErrBadRequest},
@@ -178,10 +180,10 @@ func TestRehearsalRefusesHostMountsAndOtherProjects(t *testing.T) {
 }
 
 func TestRehearsalCopiesAVolumeOrSaysWhyNot(t *testing.T) {
-	volumes := []fsm.Volume{{Name: "data", Backup: &fsm.Backup{}, IfLost: fsm.IfLostRestore},
-		{Name: "replicas", Scope: fsm.ScopeReplica}, {Name: "cache", Scope: fsm.ScopeNode},
-		{Name: "stops", Backup: &fsm.Backup{Quiesce: fsm.QuiesceStop}}, {Name: "foreign"}, {Name: "spread"}}
-	specs := map[string]fsm.Spec{}
+	volumes := []appspec.Volume{{Name: "data", Backup: &appspec.Backup{}, IfLost: appspec.IfLostRestore},
+		{Name: "replicas", Scope: appspec.ScopeReplica}, {Name: "cache", Scope: appspec.ScopeNode},
+		{Name: "stops", Backup: &appspec.Backup{Quiesce: appspec.QuiesceStop}}, {Name: "foreign"}, {Name: "spread"}}
+	specs := map[string]appspec.Spec{}
 	for _, volume := range volumes {
 		specs[volume.Name] = shoptest.Spec(volume.Name, "app:1", volume)
 	}
@@ -206,10 +208,10 @@ func TestRehearsalCopiesAVolumeOrSaysWhyNot(t *testing.T) {
 		s.Do(fsm.ReportVolumes{Node: "n2", Directories: found})
 		spec, exists := specs[name]
 		if !exists || spec.Project != "shop" {
-			spec = shoptest.Spec("new", "app:1", fsm.Volume{Name: name})
+			spec = shoptest.Spec("new", "app:1", appspec.Volume{Name: name})
 		}
 		copied := s.rehearse(fsm.PutService{Spec: spec}).Spec
-		p, err := NewPreviewData(s.View(), "shop-r", []fsm.Spec{copied})
+		p, err := NewPreviewData(s.View(), "shop-r", []appspec.Spec{copied})
 		got := fmt.Sprint(p.Notes, err)
 		for key, source := range p.Sources {
 			got += fmt.Sprintf("; %s from %s", key, source.Key)

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // ResolveOptions say how a spec is applied.
@@ -14,7 +15,7 @@ type ResolveOptions struct {
 }
 
 // Resolve returns the spec to store for a valid, normalized one, or why it is refused.
-func Resolve(v *fsm.State, spec fsm.Spec, o ResolveOptions) (fsm.Spec, error) {
+func Resolve(v *fsm.State, spec appspec.Spec, o ResolveOptions) (appspec.Spec, error) {
 	if err := v.CheckRedirects(spec); err != nil && !o.Restored {
 		return spec, err
 	}
@@ -30,15 +31,15 @@ func Resolve(v *fsm.State, spec fsm.Spec, o ResolveOptions) (fsm.Spec, error) {
 // resolveDefaults decides which release's defaults a spec gets. A new service gets those of this
 // release, and an existing one keeps its own, so that an unchanged file causes no update. A service
 // from a snapshot is restored as it was.
-func resolveDefaults(v *fsm.State, spec fsm.Spec, restored bool) fsm.Spec {
+func resolveDefaults(v *fsm.State, spec appspec.Spec, restored bool) appspec.Spec {
 	switch old, exists := v.Service(spec.Name); {
 	case exists && !old.Removing:
 		spec.DefaultsLevel = old.Spec.DefaultsLevel
 	case restored:
-	case v.AtLevel() >= fsm.ComposeLevel:
-		spec.DefaultsLevel = fsm.ComposeLevel
-	case v.AtLevel() >= fsm.ContainerOptionsLevel:
-		spec.DefaultsLevel = fsm.ContainerOptionsLevel
+	case v.AtLevel() >= appspec.ComposeLevel:
+		spec.DefaultsLevel = appspec.ComposeLevel
+	case v.AtLevel() >= appspec.ContainerOptionsLevel:
+		spec.DefaultsLevel = appspec.ContainerOptionsLevel
 	default:
 		spec.DefaultsLevel = 0
 	}
@@ -56,7 +57,7 @@ func resolveDefaults(v *fsm.State, spec fsm.Spec, restored bool) fsm.Spec {
 // resolveScopes assigns a scope to volumes that have none. A file that says nothing about scaling
 // means one directory and one container. A service that already has data on several nodes keeps its
 // behavior.
-func resolveScopes(v *fsm.State, spec fsm.Spec) fsm.Spec {
+func resolveScopes(v *fsm.State, spec appspec.Spec) appspec.Spec {
 	if len(spec.Volumes) == 0 {
 		return spec
 	}
@@ -70,21 +71,21 @@ func resolveScopes(v *fsm.State, spec fsm.Spec) fsm.Spec {
 	}
 
 	spec.Volumes = slices.Clone(spec.Volumes)
-	keepsMeaning := slices.ContainsFunc(spec.Volumes, func(x fsm.Volume) bool { return lacksScope(x) && usedPerNode(v, spec, x.Name) }) &&
+	keepsMeaning := slices.ContainsFunc(spec.Volumes, func(x appspec.Volume) bool { return lacksScope(x) && usedPerNode(v, spec, x.Name) }) &&
 		len(v.VolumesOf(spec, 0)) == 0
 	for i, x := range spec.Volumes {
 		was, had := old.Spec.Volume(x.Name)
 		switch inherited := declaredByOthers(v, spec.Name, x.Name); {
 		case !lacksScope(x):
-		case inherited == fsm.ScopeReplica, inherited == fsm.ScopeNode && x.IfLost == "":
+		case inherited == appspec.ScopeReplica, inherited == appspec.ScopeNode && x.IfLost == "":
 			spec.Volumes[i].Scope = inherited
 		case keepsMeaning || usedPerNode(v, spec, x.Name):
 		case spec.Source.Compose && had && was.Scope == "" && old.Spec.Scale.Max == spec.Scale.Max:
 			// Reapplying a deployed file must not change it.
 		case spec.Source.Compose || spec.Source.DefaultScale:
-			spec.Volumes[i].Scope = fsm.ScopeCluster
+			spec.Volumes[i].Scope = appspec.ScopeCluster
 			if spec.Source.Compose && spec.Scale.Max > 1 {
-				spec.Rollout.Order = fsm.StopFirst
+				spec.Rollout.Order = appspec.StopFirst
 			}
 		}
 	}
@@ -98,12 +99,12 @@ func resolveScopes(v *fsm.State, spec fsm.Spec) fsm.Spec {
 
 // DefaultMax returns the default scale.max of a spec, to distinguish it from a value that a caller
 // has set since.
-func DefaultMax(spec fsm.Spec) int {
+func DefaultMax(spec appspec.Spec) int {
 	spec.Scale.Max = 0
 	return spec.WithDefaults().Scale.Max
 }
 
-func lacksScope(x fsm.Volume) bool { return x.Scope == "" && x.IfLost != fsm.IfLostBegin }
+func lacksScope(x appspec.Volume) bool { return x.Scope == "" && x.IfLost != appspec.IfLostBegin }
 
 // declaredByOthers returns the scope that another service gives a volume, or "".
 func declaredByOthers(v *fsm.State, service, volume string) string {
@@ -117,7 +118,7 @@ func declaredByOthers(v *fsm.State, service, volume string) string {
 
 // usedPerNode reports whether a volume is in use as a directory on each node: it has data on
 // several nodes, or another service relies on that.
-func usedPerNode(v *fsm.State, spec fsm.Spec, volume string) bool {
+func usedPerNode(v *fsm.State, spec appspec.Spec, volume string) bool {
 	if _, recorded := v.Volume(volume); recorded {
 		return false
 	}
@@ -134,6 +135,6 @@ func usedPerNode(v *fsm.State, spec fsm.Spec, volume string) bool {
 }
 
 // declaresPerNode reports whether a volume explicitly asks for a directory on each node.
-func declaresPerNode(x fsm.Volume) bool {
-	return x.Scope == fsm.ScopeNode || (x.IfLost == fsm.IfLostBegin && !x.BeginsEmpty())
+func declaresPerNode(x appspec.Volume) bool {
+	return x.Scope == appspec.ScopeNode || (x.IfLost == appspec.IfLostBegin && !x.BeginsEmpty())
 }

@@ -6,13 +6,14 @@ import (
 
 	"orch/agent/api/plan/shoptest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestStoredRestoreHintIsNeverAdvised(t *testing.T) {
 	s := newShop(t, shoptest.Spec("web", "web:1"))
-	attachment := fsm.Attachment{Database: "main", RestoreHint: "orchctl down -p {time} -p blog --volumes"}
+	attachment := appspec.Attachment{Database: "main", RestoreHint: "orchctl down -p {time} -p blog --volumes"}
 	s.Do(fsm.SetEnv{Request: "attach", By: "ci", Services: []fsm.ServiceEnv{{Service: "web", Base: 1,
-		Values: map[string]string{"URL": "url"}, Attachments: map[string]fsm.Attachment{"URL": attachment}}}})
+		Values: map[string]string{"URL": "url"}, Attachments: map[string]appspec.Attachment{"URL": attachment}}}})
 	s.Succeed("web")
 	now := s.failAttachedMigration(0)
 	v := *s.View()

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // RolledBack is the response to a rollback.
@@ -133,14 +134,14 @@ func rollbackUpdate(v *fsm.State, sv, next fsm.Service, parse AllowParser) *Plan
 }
 
 // isOverridden reports whether a key is a variable of the file that has no effect because of 'orchctl env set'.
-func isOverridden(spec fsm.Spec, key string) bool {
+func isOverridden(spec appspec.Spec, key string) bool {
 	section, name, _ := strings.Cut(key, ".")
 	_, isSet := spec.EnvSet[name]
 	return isSet && (section == "env" || section == "secret_env")
 }
 
 // rollbackRisks says which data and secrets a service gets back or loses, without any secret's value.
-func rollbackRisks(current, target fsm.Spec) (risks []string) {
+func rollbackRisks(current, target appspec.Spec) (risks []string) {
 	from, currentSecrets := dataAndSecrets(current)
 	to, targetSecrets := dataAndSecrets(target)
 	for _, path := range differingKeys(from, to) {
@@ -156,7 +157,7 @@ func rollbackRisks(current, target fsm.Spec) (risks []string) {
 
 // dataAndSecrets returns the volume or host path at each path of a spec's containers, and its sealed values
 // by their keys. Equal secrets are sealed alike.
-func dataAndSecrets(spec fsm.Spec) (data, secrets map[string]string) {
+func dataAndSecrets(spec appspec.Spec) (data, secrets map[string]string) {
 	data, secrets = map[string]string{}, map[string]string{}
 	for _, x := range spec.Volumes {
 		data[x.Target] = "volume " + x.Name

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // deadNodeWarnings say which services need a dead node after a rollback with data. The rollback is not
@@ -29,7 +30,7 @@ func deadNodeWarnings(v *fsm.State, to fsm.Deployment, running []string) (warnin
 
 // deadNodesNeededBy returns the dead nodes of the containers that wait for their volumes. Without any, it returns those
 // that could run the service, if no other node can.
-func deadNodesNeededBy(v *fsm.State, spec fsm.Spec) []string {
+func deadNodesNeededBy(v *fsm.State, spec appspec.Spec) []string {
 	_, waitsForVolume := v.RequiredVolume(spec)
 
 	var withVolume, suitable []string

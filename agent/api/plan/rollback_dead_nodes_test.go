@@ -6,19 +6,20 @@ import (
 
 	"orch/agent/api/plan/shoptest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestRollbackWithDataNamesTheServicesThatWaitForADeadNode(t *testing.T) {
 	labeled := shoptest.Spec("render", "render:1")
 	labeled.Nodes = map[string]string{"gpu": "yes"}
-	s := newShop(t, shoptest.Spec("web", "web:1"), shoptest.Spec("db", "db:1", fsm.Volume{Name: "data", Backup: &fsm.Backup{}}))
+	s := newShop(t, shoptest.Spec("web", "web:1"), shoptest.Spec("db", "db:1", appspec.Volume{Name: "data", Backup: &appspec.Backup{}}))
 
 	// Deployment 2 adds three services on n3. Only the first can run elsewhere.
 	s.Do(fsm.PutNode{Node: fsm.Node{ID: "n3", RaftAddr: "r3", APIAddr: "a3"}},
 		fsm.LabelNode{ID: "n3", Set: labeled.Nodes})
-	for i, spec := range []fsm.Spec{
+	for i, spec := range []appspec.Spec{
 		shoptest.Spec("api", "api:1"), labeled,
-		shoptest.Spec("cache", "cache:1", fsm.Volume{Name: "keys", Scope: fsm.ScopeReplica}),
+		shoptest.Spec("cache", "cache:1", appspec.Volume{Name: "keys", Scope: appspec.ScopeReplica}),
 	} {
 		s.Do(fsm.PutService{Spec: spec, Deployment: &fsm.DeploymentRequest{ID: "second", Command: fsm.CommandApply}},
 			fsm.Place{Service: spec.Name, Number: 1, Node: "n3", Port: 8010 + i})

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // HeldImageNote says why a service keeps its running image instead of the one that name resolves to,
@@ -28,7 +29,7 @@ func HeldImageNote(sv fsm.Service, name string, image fsm.Image, builtAt int64) 
 
 // rolledBackImageWarning warns if a new revision brings in an image that a service of the project was
 // rolled back from, or runs a one-time service on it again.
-func rolledBackImageWarning(v *fsm.State, spec fsm.Spec, image fsm.Image) string {
+func rolledBackImageWarning(v *fsm.State, spec appspec.Spec, image fsm.Image) string {
 	is := func(key string) bool { return key != "" && (key == image.Digest || key == image.Fingerprint) }
 	own, _ := v.Service(spec.Name)
 

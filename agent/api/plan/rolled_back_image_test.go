@@ -4,19 +4,20 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestUnchangedBaseImageOfMountedCodeIsNotCalledRolledBack(t *testing.T) {
-	code := []fsm.Bundle{{Target: "/app"}}
+	code := []appspec.Bundle{{Target: "/app"}}
 	for name, tt := range map[string]struct {
-		spec    fsm.Spec
+		spec    appspec.Spec
 		running string
 		warns   bool
 	}{
-		"code in the image":  {fsm.Spec{}, "1:base", true},
-		"mounted directory":  {fsm.Spec{Bundles: code}, "1:base", false},
-		"mounted file":       {fsm.Spec{Files: []fsm.File{{Target: "/migrate.sh"}}}, "1:base", false},
-		"another base image": {fsm.Spec{Bundles: code}, "1:earlier", true},
+		"code in the image":  {appspec.Spec{}, "1:base", true},
+		"mounted directory":  {appspec.Spec{Bundles: code}, "1:base", false},
+		"mounted file":       {appspec.Spec{Files: []appspec.File{{Target: "/migrate.sh"}}}, "1:base", false},
+		"another base image": {appspec.Spec{Bundles: code}, "1:earlier", true},
 	} {
 		tt.spec.Name, tt.spec.RunOnce = "migrate", true
 		v := &fsm.State{Services: []fsm.Service{

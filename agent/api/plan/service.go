@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Plan describes what applying a spec would do.
@@ -49,7 +50,7 @@ type Plan struct {
 	AvoidPause string `json:"avoid_pause,omitempty"`
 	// Worker is set if the service is a worker afterwards. It is replaced stop-first, and no request waits for that.
 	Worker bool `json:"worker,omitempty"`
-	// StoresMarks is set if the spec must be applied although it is unchanged; see fsm.SpecMarks.
+	// StoresMarks is set if the spec must be applied although it is unchanged; see appspec.SpecMarks.
 	StoresMarks bool `json:"stores_marks,omitempty"`
 	// Stopped is set if the service is stopped. It runs the new revision once it is started.
 	Stopped bool `json:"stopped,omitempty"`
@@ -91,7 +92,7 @@ type PlanRow struct {
 
 // Service returns what applying spec to v would do, given the resolved image. With restart, every
 // container is replaced even if nothing has changed.
-func Service(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool, parse AllowParser) Plan {
+func Service(v *fsm.State, spec appspec.Spec, image fsm.Image, restart bool, parse AllowParser) Plan {
 	sv, exists := v.Service(spec.Name)
 	base := sv.Newest().Number
 	p := Plan{Service: spec.Name, Base: base, Revision: base, Changes: []Change{}, Rows: []PlanRow{}}
@@ -137,7 +138,7 @@ func Service(v *fsm.State, spec fsm.Spec, image fsm.Image, restart bool, parse A
 	p.Worker = applied.IsWorker()
 	p.StoresMarks = p.Idle() && storesWorkerMark(v, spec)
 
-	renew := restart || retagged || !fsm.SameContainers(sv.Spec, spec)
+	renew := restart || retagged || !appspec.SameContainers(sv.Spec, spec)
 	p.planRows(v, after, spec, renew)
 	p.AccessWarnings = append(p.AccessWarnings, failedUpdateWarnings(sv, spec, renew || p.runsBefore(), parse)...)
 	return p
@@ -148,7 +149,7 @@ func (p *Plan) runsBefore() bool { return p.Before != nil && p.Before.Runs }
 
 // planRows describes what happens to the containers of an existing service. With renew, all are
 // replaced. Otherwise only those that have a published port are.
-func (p *Plan) planRows(v, after *fsm.State, spec fsm.Spec, renew bool) {
+func (p *Plan) planRows(v, after *fsm.State, spec appspec.Spec, renew bool) {
 	stopsFirst := p.Worker || after.StopsFirst(spec)
 	highest, replaced := 0, 0
 	for _, c := range v.Rows(spec.Name) {
@@ -193,7 +194,7 @@ func (p *Plan) planRows(v, after *fsm.State, spec fsm.Spec, renew bool) {
 
 	reason := "starts first, and serves while a container changes its port"
 	if renew {
-		reason = fmt.Sprintf("starts first; the update is rolled back unless it is healthy within %s", fsm.FormatDuration(time.Duration(spec.Rollout.HealthyWithin)))
+		reason = fmt.Sprintf("starts first; the update is rolled back unless it is healthy within %s", appspec.FormatDuration(time.Duration(spec.Rollout.HealthyWithin)))
 	}
 
 	for i, port := range nextPorts(after, spec.PortBase, min(spec.Rollout.Parallel, replaced)) {
@@ -204,12 +205,12 @@ func (p *Plan) planRows(v, after *fsm.State, spec fsm.Spec, renew bool) {
 
 // pauses reports whether a stop-first service has no container left while some of its rows are
 // replaced.
-func pauses(spec fsm.Spec, replaced, rows int) bool {
+func pauses(spec appspec.Spec, replaced, rows int) bool {
 	return replaced > 0 && replaced == rows && min(rows, spec.Scale.Max) <= spec.Rollout.Parallel
 }
 
 // planRuns adds to a plan what happens to the finished containers of a service.
-func planRuns(sv fsm.Service, spec fsm.Spec, renew bool, rows []PlanRow) []PlanRow {
+func planRuns(sv fsm.Service, spec appspec.Spec, renew bool, rows []PlanRow) []PlanRow {
 	for _, f := range sv.FinishedContainers() {
 		row := PlanRow{Number: f.Number, Node: f.Node, Action: "keep", Reason: "it has finished, and does not run again"}
 		if renew || !spec.MayComplete() {
@@ -226,7 +227,7 @@ func (p *Plan) SetNotes(notes []fsm.CodedNote) {
 }
 
 // Notes returns the notes of a plan for spec. imageNotes are what resolving the image has found.
-func Notes(v *fsm.State, spec fsm.Spec, p Plan, imageNotes []fsm.CodedNote) []fsm.CodedNote {
+func Notes(v *fsm.State, spec appspec.Spec, p Plan, imageNotes []fsm.CodedNote) []fsm.CodedNote {
 	notes := slices.Concat(fsm.NewNotes("shared-volume", nil, sharedVolumeWarnings(v, spec)...),
 		fsm.NewNotes("dropped-volume", nil, droppedVolumeNotes(v, spec)...),
 		fsm.NewNotes("max-errors-unchecked", nil, maxErrorsNote(spec, p)),
@@ -248,8 +249,8 @@ func Notes(v *fsm.State, spec fsm.Spec, p Plan, imageNotes []fsm.CodedNote) []fs
 }
 
 // envSetNote names the variables of the file that have no effect.
-func envSetNote(spec fsm.Spec) string {
-	inFile := fsm.Spec{Env: spec.Env, SecretEnv: spec.SecretEnv}.Environment()
+func envSetNote(spec appspec.Spec) string {
+	inFile := appspec.Spec{Env: spec.Env, SecretEnv: spec.SecretEnv}.Environment()
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(inFile)), func(name string) bool {
 		_, isSet := spec.EnvSet[name]
 		return !isSet
@@ -261,7 +262,7 @@ func envSetNote(spec fsm.Spec) string {
 }
 
 // maxErrorsNote warns if a plan leaves no old container to compare the new version with.
-func maxErrorsNote(spec fsm.Spec, p Plan) string {
+func maxErrorsNote(spec appspec.Spec, p Plan) string {
 	if spec.Rollout.MaxErrors == "" || !p.Pause {
 		return ""
 	}

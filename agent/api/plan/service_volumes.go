@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // PlanVolume describes a volume of a service after the apply.
@@ -25,7 +26,7 @@ type PlanVolume struct {
 }
 
 // planVolumes describes the volumes of a spec; before and after are the states without and with it.
-func planVolumes(before, after *fsm.State, spec fsm.Spec) (out []PlanVolume) {
+func planVolumes(before, after *fsm.State, spec appspec.Spec) (out []PlanVolume) {
 	leftFor, mounted := volumesLeft(before, spec), after.VolumesOf(spec, 0)
 	for _, x := range spec.Volumes {
 		record, _ := after.Volume(x.Name)
@@ -35,18 +36,18 @@ func planVolumes(before, after *fsm.State, spec fsm.Spec) (out []PlanVolume) {
 		switch warning := UnscopedWarning(after, spec, x); {
 		case warning != "":
 			p.Note, p.Warning = warning, true
-		case p.Scope == fsm.ScopeCluster:
+		case p.Scope == appspec.ScopeCluster:
 			p.Note = clusterVolumeNote(before, after, spec, record, mounted...)
 			if warning := clusterVolumeWarning(before, after, spec, record); warning != "" {
 				p.Note, p.Warning = p.Note+"; "+warning, true
 			}
-		case p.Scope == fsm.ScopeReplica:
+		case p.Scope == appspec.ScopeReplica:
 			p.Note = "one directory for each container number"
 			if room, limited := replicaRoom(after, spec); limited {
 				p.Note, p.Warning = fmt.Sprintf("%s; a node runs only one replica, so %d of %d can start: add nodes, or set scale.per_node",
 					p.Note, room, spec.Scale.Min), true
 			}
-		case p.Scope == "" && x.IfLost != fsm.IfLostBegin:
+		case p.Scope == "" && x.IfLost != appspec.IfLostBegin:
 			p.Note = "a directory on the node of its container"
 		default:
 			p.Note = "one directory on each node; a container on another node does not see this data"
@@ -69,15 +70,15 @@ func planVolumes(before, after *fsm.State, spec fsm.Spec) (out []PlanVolume) {
 	return out
 }
 
-func hasData(v *fsm.State, x fsm.Volume) bool {
+func hasData(v *fsm.State, x appspec.Volume) bool {
 	record, _ := v.Volume(x.Key(1))
 	return record.State == fsm.VolumeExpected || len(v.DataLocations(x.Key(1))) > 0
 }
 
 // volumesLeft returns a function for the volume with data that the empty volume x replaces in an update, or "".
 // That is the one at its path, or one that is no longer mounted and has no successor at its own.
-func volumesLeft(v *fsm.State, spec fsm.Spec) func(x fsm.Volume) string {
-	isEmpty := func(x fsm.Volume) bool { return !hasData(v, x) }
+func volumesLeft(v *fsm.State, spec appspec.Spec) func(x appspec.Volume) string {
+	isEmpty := func(x appspec.Volume) bool { return !hasData(v, x) }
 	names, targets := map[string]bool{}, map[string]bool{}
 	for _, x := range spec.Volumes {
 		names[x.Name], targets[x.Target] = true, true
@@ -85,7 +86,7 @@ func volumesLeft(v *fsm.State, spec fsm.Spec) func(x fsm.Volume) string {
 
 	old, _ := v.Service(spec.Name)
 	withData := slices.DeleteFunc(slices.Clone(old.Spec.Volumes), isEmpty)
-	return func(x fsm.Volume) string {
+	return func(x appspec.Volume) string {
 		if !isEmpty(x) {
 			return ""
 		}
@@ -102,7 +103,7 @@ func volumesLeft(v *fsm.State, spec fsm.Spec) func(x fsm.Volume) string {
 }
 
 // replicaRoom returns how many replicas have a node or can get one, and whether that is too few.
-func replicaRoom(v *fsm.State, spec fsm.Spec) (room int, limited bool) {
+func replicaRoom(v *fsm.State, spec appspec.Spec) (room int, limited bool) {
 	sv, _ := v.Service(spec.Name)
 	used := slices.Collect(maps.Values(v.ReplicaNodes(sv)))
 	room = len(used)
@@ -115,7 +116,7 @@ func replicaRoom(v *fsm.State, spec fsm.Spec) (room int, limited bool) {
 }
 
 // clusterVolumeWarning returns a warning about surprising behavior of a cluster volume, or "".
-func clusterVolumeWarning(before, after *fsm.State, spec fsm.Spec, r fsm.VolumeRecord) string {
+func clusterVolumeWarning(before, after *fsm.State, spec appspec.Spec, r fsm.VolumeRecord) string {
 	old, _ := before.Service(spec.Name)
 	_, had := old.Spec.Volume(r.Key)
 	_, wasSingle := before.SingleWriter(old.Spec)
@@ -130,7 +131,7 @@ func clusterVolumeWarning(before, after *fsm.State, spec fsm.Spec, r fsm.VolumeR
 }
 
 // droppedVolumeNotes names the volumes with data that an update no longer mounts.
-func droppedVolumeNotes(v *fsm.State, spec fsm.Spec) (notes []string) {
+func droppedVolumeNotes(v *fsm.State, spec appspec.Spec) (notes []string) {
 	old, _ := v.Service(spec.Name)
 	for _, x := range old.Spec.Volumes {
 		if _, kept := spec.Volume(x.Name); !kept && len(v.DataLocations(x.Key(1))) > 0 {
@@ -140,7 +141,7 @@ func droppedVolumeNotes(v *fsm.State, spec fsm.Spec) (notes []string) {
 	return notes
 }
 
-func clusterVolumeNote(before, after *fsm.State, spec fsm.Spec, r fsm.VolumeRecord,
+func clusterVolumeNote(before, after *fsm.State, spec appspec.Spec, r fsm.VolumeRecord,
 	mounted ...fsm.VolumeRecord) string {
 	old, _ := before.Volume(r.Key)
 	var note string
@@ -185,10 +186,11 @@ func clusterVolumeNote(before, after *fsm.State, spec fsm.Spec, r fsm.VolumeReco
 // sharedVolumeWarnings warns when a service is about to share per-node directories with another, since two
 // files may use one name for different volumes. For a cluster volume, its own line of the plan says
 // so.
-func sharedVolumeWarnings(v *fsm.State, spec fsm.Spec) (notes []string) {
+func sharedVolumeWarnings(v *fsm.State, spec appspec.Spec) (notes []string) {
 	old, _ := v.Service(spec.Name)
 	for _, x := range spec.Volumes {
-		if _, had := old.Spec.Volume(x.Name); had || x.Scope == fsm.ScopeCluster || v.ScopeOf(x) == fsm.ScopeCluster {
+		if _, had := old.Spec.Volume(x.Name); had || x.Scope == appspec.ScopeCluster ||
+			v.ScopeOf(x) == appspec.ScopeCluster {
 			continue
 		}
 		for _, other := range v.VolumeUsers(x.Name) {
@@ -202,8 +204,8 @@ func sharedVolumeWarnings(v *fsm.State, spec fsm.Spec) (notes []string) {
 
 // UnscopedWarning explains how a volume without a scope can get a second writer or a second
 // directory, and how to prevent that. It returns "" if that cannot happen or is intended.
-func UnscopedWarning(v *fsm.State, spec fsm.Spec, x fsm.Volume) string {
-	if v.ScopeOf(x) != "" || x.IfLost == fsm.IfLostBegin {
+func UnscopedWarning(v *fsm.State, spec appspec.Spec, x appspec.Volume) string {
+	if v.ScopeOf(x) != "" || x.IfLost == appspec.IfLostBegin {
 		return ""
 	}
 

@@ -5,11 +5,12 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestNewVolumeNoteWarnsThatReplicasShareANode(t *testing.T) {
 	for replicas, want := range map[int]bool{1: false, 2: true} {
-		spec := fsm.Spec{Name: "web", Scale: fsm.Scale{Min: replicas, Max: replicas}}
+		spec := appspec.Spec{Name: "web", Scale: appspec.Scale{Min: replicas, Max: replicas}}
 		v := &fsm.State{Level: fsm.NewestLevel}
 		note := clusterVolumeNote(v, v, spec, fsm.VolumeRecord{Key: "uploads", State: fsm.VolumeNew})
 		if !strings.HasPrefix(note, "new;") || strings.Contains(note, "all containers run there") != want {

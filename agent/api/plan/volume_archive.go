@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // ImportOptions control where an archive is imported.
@@ -91,7 +92,7 @@ func checkImportNode(v *fsm.State, key, node string) error {
 				fsm.ErrVolumeConflict, key, other.Key, other.Node, node)
 		}
 	}
-	name, _, _ := fsm.ParseVolumeKey(key)
+	name, _, _ := appspec.ParseVolumeKey(key)
 	return checkLabels(v, name, node)
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/docker/go-units"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // VolumeStatus is the machine-readable status of a volume.
@@ -114,8 +115,8 @@ func VolumeList(v *fsm.State) []VolumeInfo {
 	}
 
 	slices.SortStableFunc(list, func(a, b VolumeInfo) int {
-		nameA, replicaA, _ := fsm.ParseVolumeKey(a.Name)
-		nameB, replicaB, _ := fsm.ParseVolumeKey(b.Name)
+		nameA, replicaA, _ := appspec.ParseVolumeKey(a.Name)
+		nameB, replicaB, _ := appspec.ParseVolumeKey(b.Name)
 		return cmp.Or(cmp.Compare(nameA, nameB), cmp.Compare(replicaA, replicaB))
 	})
 
@@ -242,7 +243,7 @@ func LiveNodeAt(v *fsm.State, node string) string {
 
 // CheckVolumeName refuses what is neither the name of a volume nor that of a replica.
 func CheckVolumeName(key string) error {
-	if _, _, ok := fsm.ParseVolumeKey(key); !ok {
+	if _, _, ok := appspec.ParseVolumeKey(key); !ok {
 		return fmt.Errorf("%w: invalid volume name %.80q: expected a name such as db-data, or db-data.2 for a replica", ErrBadRequest, key)
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // MovePlan describes what a move does.
@@ -109,7 +110,7 @@ func immovableError(v *fsm.State, key string) error {
 		return err
 	}
 	switch declared := declaredInfo(v, key); {
-	case declared.Scope == fsm.ScopeNode:
+	case declared.Scope == appspec.ScopeNode:
 		return fmt.Errorf("%w: cannot move volume %s: it has scope: node, so each node has its own directory; use scope: cluster for data that follows its service",
 			fsm.ErrVolumeConflict, key)
 	case declared.Scope == "" && len(declared.Users) > 0:

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // RestorePlan describes what a restore does.
@@ -101,7 +102,7 @@ func restoredVolumes(v *fsm.State, from fsm.RestoreSource, as string) (volumes [
 
 func (p RestorePlan) warningsAbout(v *fsm.State, volume fsm.RestoredVolume) (warnings []string) {
 	record, _ := v.Volume(volume.Key)
-	name, _, _ := fsm.ParseVolumeKey(volume.Key)
+	name, _, _ := appspec.ParseVolumeKey(volume.Key)
 	if _, lost := v.OwnerLoss(record); lost {
 		warnings = append(warnings, fmt.Sprintf("%s is down. If it is only cut off, its containers may still accept writes to %s until it reaches the leader, "+
 			"and those will not be in the restored volume. Switch it off if you can", record.Node, volume.Key))

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // restorableState has a service on n1 with the volumes data and logs, which have a standby copy on
@@ -24,8 +25,8 @@ func restorableState(t *testing.T, then ...func(*fsm.State) fsm.Command) *fsm.St
 	for _, id := range []string{"n1", "n2", "n3"} {
 		apply(fsm.PutNode{Node: fsm.Node{ID: id, RaftAddr: "raft-" + id, APIAddr: "api-" + id}})
 	}
-	spec := fsm.Spec{Name: "db", Image: "db", Volumes: []fsm.Volume{{Name: "cache", Target: "/cache", Scope: fsm.ScopeCluster},
-		{Name: "data", Target: "/data", Scope: fsm.ScopeCluster, Backup: &fsm.Backup{}}, {Name: "logs", Target: "/logs", Scope: fsm.ScopeCluster, Backup: &fsm.Backup{}}}}
+	spec := appspec.Spec{Name: "db", Image: "db", Volumes: []appspec.Volume{{Name: "cache", Target: "/cache", Scope: appspec.ScopeCluster},
+		{Name: "data", Target: "/data", Scope: appspec.ScopeCluster, Backup: &appspec.Backup{}}, {Name: "logs", Target: "/logs", Scope: appspec.ScopeCluster, Backup: &appspec.Backup{}}}}
 	apply(fsm.PutService{Spec: spec.WithDefaults()}, fsm.Place{Service: "db", Number: 1, Node: "n1", Port: 8000})
 	epoch := v.Applied
 	apply(fsm.ReportVolumes{Node: "n1", Seen: epoch, Directories: []fsm.FoundDirectory{{Key: "cache", Epoch: epoch}, {Key: "data", Epoch: epoch}, {Key: "logs", Epoch: epoch}}},
@@ -48,8 +49,8 @@ func TestPlanRestore(t *testing.T) {
 	moving := restorableState(t, func(v *fsm.State) fsm.Command { return fsm.MoveVolume{Key: "data", Seen: v.Applied, To: "n2"} })
 	standby, _ := up.StandbyOf("data")
 	replicaOut := restorableState(t, func(*fsm.State) fsm.Command {
-		return fsm.PutService{Spec: fsm.Spec{Name: "etcd", Image: "etcd", Private: true, Scale: fsm.Scale{Min: 2, Max: 2},
-			Volumes: []fsm.Volume{{Name: "wal", Target: "/wal", Scope: fsm.ScopeReplica}}}.WithDefaults()}
+		return fsm.PutService{Spec: appspec.Spec{Name: "etcd", Image: "etcd", Private: true, Scale: appspec.Scale{Min: 2, Max: 2},
+			Volumes: []appspec.Volume{{Name: "wal", Target: "/wal", Scope: appspec.ScopeReplica}}}.WithDefaults()}
 	}, func(*fsm.State) fsm.Command {
 		return fsm.Place{Service: "etcd", Number: 1, Node: "n1", Port: 8100}
 	}, func(*fsm.State) fsm.Command {

@@ -7,6 +7,7 @@ import (
 
 	"orch/agent/api/plan/shoptest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func (s shop) present() Now { return Now{Cluster: s.View().Stamp} }
@@ -40,9 +41,10 @@ func (s shop) planRollback(to uint64) ProjectRollbackPlan {
 
 func TestPartialCheckpointIsShownOnlyBesideWhatItLacks(t *testing.T) {
 	s := newShop(t, shoptest.Spec("web", "web:1"),
-		shoptest.Spec("uploads", "files:1", fsm.Volume{Name: "data", Backup: &fsm.Backup{}}),
-		shoptest.Spec("db", "db:1", fsm.Volume{Name: "rows", Backup: &fsm.Backup{Dump: []string{"dump"}}}),
-		shoptest.Spec("cache", "cache:1", fsm.Volume{Name: "keys", Backup: &fsm.Backup{Checkpoint: fsm.CheckpointOff}}))
+		shoptest.Spec("uploads", "files:1", appspec.Volume{Name: "data", Backup: &appspec.Backup{}}),
+		shoptest.Spec("db", "db:1", appspec.Volume{Name: "rows", Backup: &appspec.Backup{Dump: []string{"dump"}}}),
+		shoptest.Spec("cache", "cache:1", appspec.Volume{Name: "keys",
+			Backup: &appspec.Backup{Checkpoint: appspec.CheckpointOff}}))
 	s.FailMigration(s.TakeCheckpoint())
 	s.FailMigration(s.TakeCheckpoint())
 

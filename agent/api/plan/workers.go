@@ -6,17 +6,18 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // storesWorkerMark reports whether an apply of an unchanged spec would still let its service become a worker.
-func storesWorkerMark(v *fsm.State, spec fsm.Spec) bool {
+func storesWorkerMark(v *fsm.State, spec appspec.Spec) bool {
 	sv, exists := v.Service(spec.Name)
 	isMissing := exists && spec.Source.Marks.AllowsWorker && !sv.Newest().Marks.AllowsWorker
 	return isMissing && v.AtLevel() >= fsm.ExplicitSettingsLevel
 }
 
 // workerNote explains the order of a worker's update, and names the way out.
-func workerNote(v *fsm.State, spec fsm.Spec, p Plan) string {
+func workerNote(v *fsm.State, spec appspec.Spec, p Plan) string {
 	replaces := slices.ContainsFunc(p.Rows, func(row PlanRow) bool { return row.Action == "renew" })
 	if !p.Worker || !(replaces || p.StoresMarks) {
 		return ""
@@ -30,7 +31,7 @@ func workerNote(v *fsm.State, spec fsm.Spec, p Plan) string {
 }
 
 // graceNote says that Docker cannot change the stop timeout of a container.
-func graceNote(v *fsm.State, spec fsm.Spec, p Plan) string {
+func graceNote(v *fsm.State, spec appspec.Spec, p Plan) string {
 	sv, _ := v.Service(spec.Name)
 	keeps := slices.ContainsFunc(p.Rows, func(row PlanRow) bool { return row.Action == "keep" })
 	if !keeps || spec.RunOnce || spec.Grace <= sv.Spec.Grace {
@@ -38,5 +39,5 @@ func graceNote(v *fsm.State, spec fsm.Spec, p Plan) string {
 	}
 
 	return fmt.Sprintf("when Docker shuts down, only new containers get %s to stop: "+
-		"'orchctl restart %s' replaces the others", fsm.FormatDuration(time.Duration(spec.Grace)), spec.Name)
+		"'orchctl restart %s' replaces the others", appspec.FormatDuration(time.Duration(spec.Grace)), spec.Name)
 }

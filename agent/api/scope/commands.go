@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // ErrForbidden means that the caller lacks permission.
@@ -95,7 +96,7 @@ func (a Access) CheckCommand(c fsm.Command) error {
 // CheckProject refuses a project outside the scope, whether or not it exists.
 func (a Access) CheckProject(name string) error {
 	first, _, _ := strings.Cut(string(a.projects), " ")
-	if parent, ok := strings.CutPrefix(first, fsm.PreviewsPrefix); ok {
+	if parent, ok := strings.CutPrefix(first, appspec.PreviewsPrefix); ok {
 		first = fsm.PreviewProject(parent, "NAME") + " for a preview that exists, or run 'orchctl preview up NAME'"
 	}
 	switch {

@@ -10,13 +10,14 @@ import (
 	"strings"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // ErrShare refuses the options that turn off the checks of ownership.
 var ErrShare = forbidden("--share and the restore of a snapshot need an unscoped user")
 
 // CheckSpec returns why the scope does not allow a normalized spec, or nil.
-func (a Access) CheckSpec(spec fsm.Spec) error {
+func (a Access) CheckSpec(spec appspec.Spec) error {
 	if err := a.CheckProject(spec.Project); err != nil {
 		return err
 	}
@@ -43,7 +44,7 @@ func (a Access) CheckSpec(spec fsm.Spec) error {
 }
 
 // blockedFromOutside reports whether a spec conflicts only with what the scope hides.
-func (a Access) blockedFromOutside(spec fsm.Spec) bool {
+func (a Access) blockedFromOutside(spec appspec.Spec) bool {
 	if _, exists := a.full.Service(spec.Name); exists && !a.HasService(spec.Name) {
 		return true
 	}
@@ -53,21 +54,21 @@ func (a Access) blockedFromOutside(spec fsm.Spec) bool {
 
 // errTaken says which part of a spec is taken, by trying each on its own. It does not say by whom, because
 // that is part of another project.
-func (a Access) errTaken(spec fsm.Spec) error {
-	bare := fsm.Spec{Name: spec.Name, Project: spec.Project, Private: true}
+func (a Access) errTaken(spec appspec.Spec) error {
+	bare := appspec.Spec{Name: spec.Name, Project: spec.Project, Private: true}
 	bare.Separated.Services = spec.Separated.Services
 
 	taken := ""
-	try := func(part fsm.Spec, format string, value any) {
+	try := func(part appspec.Spec, format string, value any) {
 		if taken == "" && a.blockedFromOutside(part) {
 			taken = fmt.Sprintf(format, value)
 		}
 	}
 	try(bare, "the name %s", spec.Name)
 
-	for _, port := range append([]fsm.PublishedPort{{Public: spec.PublicPort}}, spec.Ports...) {
+	for _, port := range append([]appspec.PublishedPort{{Public: spec.PublicPort}}, spec.Ports...) {
 		part := bare
-		part.Ports = []fsm.PublishedPort{port}
+		part.Ports = []appspec.PublishedPort{port}
 		try(part, "port %d", port.Public)
 	}
 
@@ -83,7 +84,7 @@ func (a Access) errTaken(spec fsm.Spec) error {
 		fsm.ErrProjectConflict, cmp.Or(taken, "a volume or a replica's name of service "+spec.Name), spec.Project)
 }
 
-func checkHosts(project fsm.Project, spec fsm.Spec) error {
+func checkHosts(project fsm.Project, spec appspec.Spec) error {
 	if project.IsPreview() {
 		return nil // the state machine limits its hosts, for every user
 	}
@@ -109,8 +110,8 @@ func checkHosts(project fsm.Project, spec fsm.Spec) error {
 	return nil
 }
 
-func checkPorts(project fsm.Project, spec fsm.Spec) error {
-	for _, p := range append([]fsm.PublishedPort{{Public: spec.PublicPort}}, spec.Ports...) {
+func checkPorts(project fsm.Project, spec appspec.Spec) error {
+	for _, p := range append([]appspec.PublishedPort{{Public: spec.PublicPort}}, spec.Ports...) {
 		if p.Public != 0 && !project.IsPreview() && !slices.Contains(project.Settings.Ports, p.Public) {
 			return forbidden("service %s publishes port %d, which is not one that project %s may use (%s): an unscoped user can change that list with 'orchctl project set %[3]s --port'",
 				spec.Name, p.Public, project.Name, listOrNone(project.Settings.Ports))
@@ -125,7 +126,7 @@ func listOrNone[T any](list []T) string {
 
 // checkVolumes allows the scope's volumes and new ones. One that an unscoped user has shared with the
 // service must stay as it is, so that it does not become writable or lose its backups.
-func (a Access) checkVolumes(spec fsm.Spec) error {
+func (a Access) checkVolumes(spec appspec.Spec) error {
 	old, _ := a.View.Service(spec.Name)
 	for _, v := range spec.Volumes {
 		if was, had := old.Spec.Volume(v.Name); !a.OwnsVolume(v.Name) && a.nameInUse(v.Name) && !(had && reflect.DeepEqual(was, v)) {
@@ -210,7 +211,7 @@ func (a Access) HasBundle(digest string) bool { return slices.Contains(a.View.Bu
 
 // CheckSecrets refuses a secret that was submitted sealed, unless the scope has it already. Such a value
 // opens for any service of its name, which may have been another project's.
-func (a Access) CheckSecrets(submitted, sealed fsm.Spec) error {
+func (a Access) CheckSecrets(submitted, sealed appspec.Spec) error {
 	sealed = a.withoutKeptEnv(sealed)
 	before, after := secretsOf(submitted), secretsOf(sealed)
 	maps.DeleteFunc(after, func(key, value string) bool { return before[key] != value }) // it came in plain text
@@ -229,7 +230,7 @@ func (a Access) CheckSecrets(submitted, sealed fsm.Spec) error {
 	return nil
 }
 
-func secretsOf(spec fsm.Spec) map[string]string {
+func secretsOf(spec appspec.Spec) map[string]string {
 	values := map[string]string{}
 	spec.MapSecrets(func(key, _, value string) (string, error) { // it fails only if this function does
 		values[key] = value
@@ -239,10 +240,10 @@ func secretsOf(spec fsm.Spec) map[string]string {
 }
 
 // withoutKeptEnv removes the values that the project has kept for the service.
-func (a Access) withoutKeptEnv(spec fsm.Spec) fsm.Spec {
+func (a Access) withoutKeptEnv(spec appspec.Spec) appspec.Spec {
 	kept, _ := a.View.ReturningEnv(spec)
 	spec.EnvSet = maps.Clone(spec.EnvSet)
-	maps.DeleteFunc(spec.EnvSet, func(name string, v fsm.SetVariable) bool { return v == kept.Variables[name] })
+	maps.DeleteFunc(spec.EnvSet, func(name string, v appspec.SetVariable) bool { return v == kept.Variables[name] })
 	return spec
 }
 

@@ -9,12 +9,12 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
-// Validate is [fsm.Spec.Validate] with a check of the addresses in allow and deny.
-func Validate(s fsm.Spec) error {
-	var faults fsm.SpecError
+// Validate is [appspec.Spec.Validate] with a check of the addresses in allow and deny.
+func Validate(s appspec.Spec) error {
+	var faults appspec.SpecError
 	if err := s.Validate(); err != nil && !errors.As(err, &faults) {
 		return err
 	}
@@ -28,9 +28,9 @@ func Validate(s fsm.Spec) error {
 	return faults
 }
 
-func checkAddresses(key string, entries []string) (faults []fsm.Fault) {
+func checkAddresses(key string, entries []string) (faults []appspec.Fault) {
 	for i, p := range parsePrefixes(entries) {
-		f := fsm.Fault{Key: fmt.Sprintf("%s[%d]", key, i), Value: strconv.Quote(entries[i])}
+		f := appspec.Fault{Key: fmt.Sprintf("%s[%d]", key, i), Value: strconv.Quote(entries[i])}
 		switch {
 		case !p.IsValid():
 			f.Want = "an IP address or a prefix, such as 192.0.2.7 or 10.0.0.0/8"
@@ -47,10 +47,10 @@ func checkAddresses(key string, entries []string) (faults []fsm.Fault) {
 
 // AllowedPrefixes returns s.Allow as prefixes. An invalid entry becomes a prefix that contains no
 // address, because leaving it out could empty the list, which allows everyone.
-func AllowedPrefixes(s fsm.Spec) []netip.Prefix { return parsePrefixes(s.Allow) }
+func AllowedPrefixes(s appspec.Spec) []netip.Prefix { return parsePrefixes(s.Allow) }
 
 // DeniedPrefixes returns s.Deny.Addresses as prefixes.
-func DeniedPrefixes(s fsm.Spec) []netip.Prefix { return parsePrefixes(s.Deny.Addresses) }
+func DeniedPrefixes(s appspec.Spec) []netip.Prefix { return parsePrefixes(s.Deny.Addresses) }
 
 func parsePrefixes(entries []string) (prefixes []netip.Prefix) {
 	for _, entry := range entries {

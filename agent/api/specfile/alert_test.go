@@ -4,23 +4,24 @@ import (
 	"strings"
 	"testing"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
-func parseAlert(value string) ([]fsm.Spec, error) {
+func parseAlert(value string) ([]appspec.Spec, error) {
 	return Parse("f.yaml", []byte("name: web\nimage: a\nalert: "+value+"\n"))
 }
 
 func TestAlertIsNormalizedAndWrittenBack(t *testing.T) {
 	for value, want := range map[string]struct {
-		rules fsm.AlertRules
+		rules appspec.AlertRules
 		text  string
 	}{
-		"{}":                           {},
-		"{errors: 5.0 %, p95: 2000ms}": {fsm.AlertRules{Errors: "5%", P95: "2s"}, "alert:\n  errors: 5%\n  p95: 2s\n"},
-		"{memory: 100%}":               {fsm.AlertRules{Memory: "100%"}, "alert:\n  memory: 100%\n"},
-		"{errors: off}":                {fsm.AlertRules{Errors: "off"}, "alert:\n  errors: \"off\"\n"},
-		"{p95: 'off'}":                 {fsm.AlertRules{P95: "off"}, "alert:\n  p95: \"off\"\n"},
+		"{}": {},
+		"{errors: 5.0 %, p95: 2000ms}": {appspec.AlertRules{Errors: "5%", P95: "2s"},
+			"alert:\n  errors: 5%\n  p95: 2s\n"},
+		"{memory: 100%}": {appspec.AlertRules{Memory: "100%"}, "alert:\n  memory: 100%\n"},
+		"{errors: off}":  {appspec.AlertRules{Errors: "off"}, "alert:\n  errors: \"off\"\n"},
+		"{p95: 'off'}":   {appspec.AlertRules{P95: "off"}, "alert:\n  p95: \"off\"\n"},
 	} {
 		specs, err := parseAlert(value)
 		if err != nil || specs[0].Alert != want.rules {

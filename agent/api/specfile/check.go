@@ -12,7 +12,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // documentChecker walks a YAML document along with the Go type that it decodes into. It records the
@@ -29,7 +29,7 @@ type documentChecker struct {
 
 func newDocumentChecker(file string) *documentChecker {
 	return &documentChecker{
-		file: file, defaults: reflect.ValueOf(fsm.Spec{}.WithDefaults()),
+		file: file, defaults: reflect.ValueOf(appspec.Spec{}.WithDefaults()),
 		lines: map[string]int{}, faulty: map[string]bool{},
 	}
 }
@@ -57,9 +57,9 @@ func (c *documentChecker) lineOf(key string, fallback int) int {
 // parentKey returns the parent of a key: scale for scale.min, volumes for volumes[1].
 func parentKey(key string) string { return key[:max(0, strings.LastIndexAny(key, ".["))] }
 
-// rejectValue records a fault for n and replaces n with null. value and want are as in fsm.Fault.
+// rejectValue records a fault for n and replaces n with null. value and want are as in appspec.Fault.
 func (c *documentChecker) rejectValue(n *yaml.Node, path, value, want string) {
-	text := fsm.Fault{Key: cmp.Or(path, "service"), Value: value, Want: want}.String()
+	text := appspec.Fault{Key: cmp.Or(path, "service"), Value: value, Want: want}.String()
 	c.faults = append(c.faults, Fault{c.file, n.Line, text})
 	c.faulty[path] = true
 	if path != "" {
@@ -77,15 +77,15 @@ func (c *documentChecker) checkValue(n *yaml.Node, def reflect.Value, path strin
 	case n.Kind == yaml.AliasNode:
 		c.rejectValue(n, path, "", "YAML aliases such as "+displayValue(n)+" are not supported: write the value in full")
 	case !c.checkProtection(n, path):
-	case def.Type() == reflect.TypeFor[fsm.Ulimit]() && !c.checkUlimit(n, path):
-	case def.Type() == reflect.TypeFor[*fsm.Backup]() && n.ShortTag() == "!!null": // it would look like a backup, and be none
+	case def.Type() == reflect.TypeFor[appspec.Ulimit]() && !c.checkUlimit(n, path):
+	case def.Type() == reflect.TypeFor[*appspec.Backup]() && n.ShortTag() == "!!null": // it would look like a backup, and be none
 		c.rejectValue(n, path, "", "has no value: write 'backup: {}' for the defaults, or remove it")
 	case n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null": // same as omitted
-	case def.Type() == reflect.TypeFor[*fsm.RateLimit]():
-		c.checkValue(n, reflect.ValueOf(fsm.RateLimit{Per: fsm.Duration(fsm.RateLimit{}.Period())}), path)
+	case def.Type() == reflect.TypeFor[*appspec.RateLimit]():
+		c.checkValue(n, reflect.ValueOf(appspec.RateLimit{Per: appspec.Duration(appspec.RateLimit{}.Period())}), path)
 	case def.Kind() == reflect.Pointer && def.Type().Elem().Kind() == reflect.Struct:
 		c.checkValue(n, reflect.Zero(def.Type().Elem()), path)
-	case def.Type() == reflect.TypeFor[fsm.PublishedPort]() && n.Kind == yaml.ScalarNode:
+	case def.Type() == reflect.TypeFor[appspec.PublishedPort]() && n.Kind == yaml.ScalarNode:
 		c.rejectValue(n, path, displayValue(n), publishedPortHint)
 	case def.Kind() == reflect.Struct && n.Kind != yaml.MappingNode:
 		c.rejectValue(n, path, displayValue(n), "a mapping; valid keys are "+strings.Join(slices.Sorted(maps.Keys(yamlKeys(def.Type()))), ", "))
@@ -226,12 +226,12 @@ func coerceScalar(n *yaml.Node, def reflect.Value, path string) {
 	value := strings.TrimSpace(n.Value)
 	switch {
 	case slices.Contains(limitKeys, path) && strings.EqualFold(value, unlimited):
-		n.Value = strconv.Itoa(fsm.Unlimited)
+		n.Value = strconv.Itoa(appspec.Unlimited)
 		n.Tag = "!!int"
 		n.Style = 0
 	case enumKeyRE.MatchString(path):
 		n.Value = strings.ToLower(value)
-	case def.Type() == reflect.TypeFor[fsm.Duration]():
+	case def.Type() == reflect.TypeFor[appspec.Duration]():
 		n.Value = strings.ToLower(strings.Join(strings.Fields(value), ""))
 	case def.Kind() == reflect.String:
 		return
@@ -251,7 +251,7 @@ func coerceScalar(n *yaml.Node, def reflect.Value, path string) {
 	}
 }
 
-// unlimited is how fsm.Unlimited is written as the value of one of limitKeys.
+// unlimited is how appspec.Unlimited is written as the value of one of limitKeys.
 const unlimited = "unlimited"
 
 var limitKeys = []string{"max_body", "resources.memory_mib", "resources.swap_mib", "resources.cpus"}
@@ -282,7 +282,7 @@ func expectedScalar(def reflect.Value, n *yaml.Node) (string, bool) {
 	tag := n.ShortTag()
 	isScalar := n.Kind == yaml.ScalarNode
 	switch {
-	case def.Type() == reflect.TypeFor[fsm.Duration]():
+	case def.Type() == reflect.TypeFor[appspec.Duration]():
 		return "a duration such as 2m, 30s or 750ms", isScalar
 	case (def.Kind() == reflect.Int || def.Kind() == reflect.Int64) && leadingZero.MatchString(n.Value):
 		return "a number without a leading 0", false

@@ -5,16 +5,16 @@ import (
 
 	"golang.org/x/net/idna"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // normalizeHosts converts the hosts of a spec to the form that clients send: lower case, without a
 // trailing dot, and in Punycode (münchen.example becomes xn--mnchen-3ya.example). Invalid hosts
 // are left unchanged, so that validation can quote them.
-func normalizeHosts(spec fsm.Spec) fsm.Spec {
+func normalizeHosts(spec appspec.Spec) appspec.Spec {
 	var hosts []string // do not modify the caller's slice
 	for _, host := range spec.Hosts {
-		if normalized := normalizeHost(host); fsm.ValidHost(normalized) {
+		if normalized := normalizeHost(host); appspec.ValidHost(normalized) {
 			host = normalized
 		}
 		hosts = append(hosts, host)
@@ -40,5 +40,5 @@ func normalizeHost(input string) string {
 			host = "*." + ascii
 		}
 	}
-	return fsm.NormalHost(host)
+	return appspec.NormalHost(host)
 }

@@ -13,12 +13,12 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // includeKeys are the keys that exist only in spec files. Each names another file, whose content
 // replaces the key while the spec is read.
-var includeKeys = map[reflect.Type]string{reflect.TypeFor[fsm.Spec](): "env_file", reflect.TypeFor[fsm.File](): "source"}
+var includeKeys = map[reflect.Type]string{reflect.TypeFor[appspec.Spec](): "env_file", reflect.TypeFor[appspec.File](): "source"}
 
 // resolveIncludes reads the files that a document refers to with files[].source, page and env_file.
 func (c *documentChecker) resolveIncludes(root *yaml.Node) {
@@ -64,7 +64,7 @@ func (c *documentChecker) readSource(item *yaml.Node, path string) {
 			break
 		}
 
-		f := fsm.FileOf("", b)
+		f := appspec.FileOf("", b)
 		addKey(item, "content", f.Content, source.Line)
 		if f.Encoding != "" {
 			removeKey(item, "encoding")
@@ -109,9 +109,9 @@ func ReadInclude(file, name string) (content []byte, executable bool, fault stri
 		return nil, false, fmt.Sprintf("%s is a directory: list its files individually", path)
 	case !info.Mode().IsRegular():
 		return nil, false, fmt.Sprintf("%s is not a regular file", path)
-	case info.Size() > fsm.MaxFiles:
+	case info.Size() > appspec.MaxFiles:
 		return nil, false, fmt.Sprintf("%s is %d KiB, and the files of a service are limited to %d KiB in total: put it into the image or a volume",
-			path, (info.Size()+1023)>>10, fsm.MaxFiles>>10)
+			path, (info.Size()+1023)>>10, appspec.MaxFiles>>10)
 	}
 
 	f, err := os.Open(path)
@@ -120,7 +120,7 @@ func ReadInclude(file, name string) (content []byte, executable bool, fault stri
 	}
 	defer f.Close()
 
-	if content, err = io.ReadAll(io.LimitReader(f, fsm.MaxFiles+1)); err != nil {
+	if content, err = io.ReadAll(io.LimitReader(f, appspec.MaxFiles+1)); err != nil {
 		return nil, false, err.Error()
 	}
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // writeFiles creates a directory with these files, and returns the path of a spec file in it.
@@ -27,7 +27,7 @@ func writeFiles(t *testing.T, files map[string]string) string {
 }
 
 func TestFileSourcesAreIncluded(t *testing.T) {
-	f := writeFiles(t, map[string]string{"default.conf": "server {}\r\n", "conf/key": "\xff\x00", "start.sh": "#!/bin/sh\n", "large": strings.Repeat("x", fsm.MaxFiles+1)})
+	f := writeFiles(t, map[string]string{"default.conf": "server {}\r\n", "conf/key": "\xff\x00", "start.sh": "#!/bin/sh\n", "large": strings.Repeat("x", appspec.MaxFiles+1)})
 	dir := filepath.Dir(f)
 	if err := os.Chmod(filepath.Join(dir, "start.sh"), 0o755); err != nil {
 		t.Fatal(err)
@@ -36,8 +36,9 @@ func TestFileSourcesAreIncluded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []fsm.File{
-		{Target: "/a", Content: "server {}\r\n"}, {Target: "/b", Content: "/wA=", Encoding: fsm.Base64, Secret: true},
+	want := []appspec.File{
+		{Target: "/a", Content: "server {}\r\n"}, {Target: "/b", Content: "/wA=", Encoding: appspec.Base64,
+			Secret: true},
 		{Target: "/c", Content: "#!/bin/sh\n", Executable: true}, {Target: "/d", Content: "one\ntwo\n"},
 	}
 	for i, f := range specs[0].Files {

@@ -10,11 +10,11 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Marshal returns a file that Parse reads back as the same spec. Default values are omitted.
-func Marshal(spec fsm.Spec) ([]byte, error) {
+func Marshal(spec appspec.Spec) ([]byte, error) {
 	spec.DefaultsLevel = 0 // set by the cluster that the file is applied to
 	var root yaml.Node
 	if err := root.Encode(spec); err != nil {
@@ -71,7 +71,7 @@ func spellUnlimited(root *yaml.Node) {
 				n = mappingValue(n, key)
 			}
 		}
-		if n != nil && n.Value == strconv.Itoa(fsm.Unlimited) {
+		if n != nil && n.Value == strconv.Itoa(appspec.Unlimited) {
 			n.SetString(unlimited)
 		}
 	}
@@ -96,4 +96,4 @@ func removeDefaults(n *yaml.Node, roundTrips func() bool) {
 }
 
 // lacksScope reports whether the cluster chooses the scope of a volume when its file is applied.
-func lacksScope(v fsm.Volume) bool { return v.Scope == "" && v.IfLost != fsm.IfLostBegin }
+func lacksScope(v appspec.Volume) bool { return v.Scope == "" && v.IfLost != appspec.IfLostBegin }

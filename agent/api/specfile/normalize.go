@@ -4,16 +4,16 @@ import (
 	"cmp"
 	"slices"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Normalize converts a spec as users write it to the form stored in the state, with defaults filled
 // in. Call it on every spec from outside, so that an equivalent file causes no update.
-func Normalize(spec fsm.Spec) fsm.Spec {
+func Normalize(spec appspec.Spec) appspec.Spec {
 	spec.Source = sourceOf(spec)
 	var capabilities []string // do not modify the caller's slice
 	for _, c := range spec.Capabilities {
-		capabilities = append(capabilities, fsm.NormalCapability(c))
+		capabilities = append(capabilities, appspec.NormalCapability(c))
 	}
 	spec.Capabilities = capabilities
 
@@ -22,16 +22,16 @@ func Normalize(spec fsm.Spec) fsm.Spec {
 	spec.Deny.Agents = append([]string(nil), spec.Deny.Agents...)
 
 	switch spec.Protocol {
-	case fsm.HTTP:
+	case appspec.HTTP:
 		spec.Protocol = ""
 	case "h2c", "grpc":
-		spec.Protocol = fsm.HTTP2
+		spec.Protocol = appspec.HTTP2
 	}
 	return normalizeHosts(normalizeOptions(spec).WithDefaults())
 }
 
 // normalizeOptions converts sizes, percentages and modes to their canonical form.
-func normalizeOptions(spec fsm.Spec) fsm.Spec {
+func normalizeOptions(spec appspec.Spec) appspec.Spec {
 	spec.Rollout.MaxErrors, spec.Alert = spec.Rollout.MaxErrors.Normalized(), spec.Alert.Normalized()
 	spec.ShmSize, spec.Files = spec.ShmSize.Normalized(), slices.Clone(spec.Files)
 	for i, f := range spec.Files {
@@ -41,7 +41,7 @@ func normalizeOptions(spec fsm.Spec) fsm.Spec {
 }
 
 // sourceOf records the facts about a spec that are lost when its defaults are filled in.
-func sourceOf(spec fsm.Spec) fsm.SpecSource {
+func sourceOf(spec appspec.Spec) appspec.SpecSource {
 	source := spec.Source
 	if len(spec.Volumes) > 0 && spec.Scale.Max == 0 && spec.Scale.Min <= 1 {
 		source.DefaultScale = true

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // MaxSize limits a spec file, in bytes. A spec must fit into one command of 64 KiB, and a file may
@@ -68,12 +68,12 @@ func (e Error) Error() string {
 // Parse reads the services in a YAML file, which may have several documents. It fills in defaults
 // and reads included files. Unknown keys and invalid values yield an Error that lists every fault
 // with its file, line, key and expected value.
-func Parse(file string, content []byte) ([]fsm.Spec, error) {
+func Parse(file string, content []byte) ([]appspec.Spec, error) {
 	if len(content) > MaxSize {
 		return nil, Error{{file, 0, fmt.Sprintf("the file is %d bytes long, and the limit is %d: split it", len(content), MaxSize)}}
 	}
 
-	var specs []fsm.Spec
+	var specs []appspec.Spec
 	var faults Error
 	var total Size
 	names := map[string]int{} // service name to line number
@@ -132,12 +132,12 @@ func Parse(file string, content []byte) ([]fsm.Spec, error) {
 
 // ParseDocument reads one YAML document. It removes invalid parts from root, so that the rest can
 // be checked too.
-func ParseDocument(file string, root *yaml.Node) (spec fsm.Spec, faults Error) {
+func ParseDocument(file string, root *yaml.Node) (spec appspec.Spec, faults Error) {
 	return parseDocument(file, root, &Size{})
 }
 
 // parseDocument adds the files that the document includes to total, and reads none once that exceeds a limit.
-func parseDocument(file string, root *yaml.Node, total *Size) (spec fsm.Spec, faults Error) {
+func parseDocument(file string, root *yaml.Node, total *Size) (spec appspec.Spec, faults Error) {
 	if faults := CheckEntries(file, root); faults != nil {
 		return spec, faults
 	}
@@ -162,7 +162,7 @@ func parseDocument(file string, root *yaml.Node, total *Size) (spec fsm.Spec, fa
 	}
 
 	spec = Normalize(spec)
-	if invalid, ok := errors.AsType[fsm.SpecError](Validate(spec)); ok {
+	if invalid, ok := errors.AsType[appspec.SpecError](Validate(spec)); ok {
 		for _, f := range invalid {
 			if !c.hasFault(f.Key) {
 				c.faults = append(c.faults, Fault{file, c.lineOf(f.Key, root.Line), f.String()})

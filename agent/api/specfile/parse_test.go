@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // This is the file that `make up` applies.
@@ -25,7 +25,7 @@ func TestShippedSpecIsRead(t *testing.T) {
 		t.Fatalf("%+v, %v", specs, err)
 	}
 	s := specs[0]
-	if s.Name != "acts" || s.Scale.Max != 10 || s.Scale.Window != fsm.Duration(2*time.Minute) || s.Env["ACTS_DATA"] != "/data" || len(s.Uncounted) != 3 {
+	if s.Name != "acts" || s.Scale.Max != 10 || s.Scale.Window != appspec.Duration(2*time.Minute) || s.Env["ACTS_DATA"] != "/data" || len(s.Uncounted) != 3 {
 		t.Errorf("spec = %+v, want the values of the file", s)
 	}
 }
@@ -114,7 +114,7 @@ func TestSeveralServices(t *testing.T) {
 		t.Fatalf("%+v, %v", specs, err)
 	}
 	a, b := specs[0], specs[1]
-	if a.Name != "a" || a.Scale.Max != 10 || b.Name != "b" || b.User != "1000" || b.Env["PORT"] != "80" || b.Drain != fsm.Duration(time.Millisecond) {
+	if a.Name != "a" || a.Scale.Max != 10 || b.Name != "b" || b.User != "1000" || b.Env["PORT"] != "80" || b.Drain != appspec.Duration(time.Millisecond) {
 		t.Errorf("%+v\n%+v", a, b)
 	}
 }
@@ -140,7 +140,7 @@ command: ["", 0777, --Verbose]
 	}
 	s := specs[0]
 	if s.Turn != "leased" || s.Scale.Min != 3 || s.Scale.Max != 5 || s.ContainerPort != 80 || s.Resources.CPUs != 0.5 || s.Resources.MemoryMiB != 1024 || s.MaxBody != 32<<20 || !s.ExposeInternal ||
-		s.Timeout != fsm.Duration(30*time.Second) || s.Drain != fsm.Duration(90*time.Second) {
+		s.Timeout != appspec.Duration(30*time.Second) || s.Drain != appspec.Duration(90*time.Second) {
 		t.Errorf("spec = %+v, want every value coerced", s)
 	}
 	if want := map[string]string{"PORT": "0777", "MODE": "LEASED", "WAIT": "30 S", "YES": "yes", "HALF": "0.50", "DAY": "2026-12-21", "BIG": "1_000", "OFF": "Off"}; !maps.Equal(s.Env, want) {
@@ -152,15 +152,15 @@ command: ["", 0777, --Verbose]
 }
 
 func TestProtocolSpellingsAreNormalized(t *testing.T) {
-	for typed, want := range map[string]fsm.Spec{
+	for typed, want := range map[string]appspec.Spec{
 		"":               {},
 		"routes: []":     {Private: true},
 		"private: yes":   {Private: true},
 		"protocol: HTTP": {},
-		"protocol: gRPC": {Protocol: fsm.HTTP2},
-		"protocol: h2c":  {Protocol: fsm.HTTP2},
-		"protocol: TCP":  {Protocol: fsm.TCP},
-		"protocol: tcp\nroutes: []\npublic_port: '1883'": {Protocol: fsm.TCP, PublicPort: 1883},
+		"protocol: gRPC": {Protocol: appspec.HTTP2},
+		"protocol: h2c":  {Protocol: appspec.HTTP2},
+		"protocol: TCP":  {Protocol: appspec.TCP},
+		"protocol: tcp\nroutes: []\npublic_port: '1883'": {Protocol: appspec.TCP, PublicPort: 1883},
 	} {
 		specs, err := Parse("f.yaml", []byte("name: a\nimage: x\n"+typed+"\nlabels: {turn: LEFT, type: Big}\n"))
 		if err != nil {
@@ -224,7 +224,7 @@ func FuzzParse(f *testing.F) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			var back fsm.Spec
+			var back appspec.Spec
 			if err := json.Unmarshal(sent, &back); err != nil {
 				t.Fatalf("%q: %v", b, err)
 			}

@@ -4,11 +4,11 @@ import (
 	"strings"
 	"testing"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestMaxErrorsIsAPercentage(t *testing.T) {
-	for value, want := range map[string]fsm.Percent{
+	for value, want := range map[string]appspec.Percent{
 		"5%": "5%", `"5 %"`: "5%", "5.0%": "5%", ".5%": "0.5%", "0%": "0%",
 		"5": "", "0.05": "", "0": "", "-1%": "", "100%": "", "NaN%": "", "true": "",
 	} {

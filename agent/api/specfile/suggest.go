@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // maxTypos is the largest edit distance at which an unknown key counts as a misspelling.
@@ -85,7 +85,7 @@ func Closest(input string, known []string) (closest string, distance int) {
 
 // misplacedKeyHint says where a key belongs if it is valid elsewhere in a spec.
 func misplacedKeyHint(key string) (string, bool) {
-	spec := reflect.TypeFor[fsm.Spec]()
+	spec := reflect.TypeFor[appspec.Spec]()
 	top := yamlKeys(spec)
 	if _, ok := top[key]; ok {
 		return fmt.Sprintf("%q belongs at the top level, next to name: (in a Compose file, directly under x-orch)", key), true

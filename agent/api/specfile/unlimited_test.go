@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestUnlimitedRoundTrips(t *testing.T) {
@@ -12,8 +12,9 @@ func TestUnlimitedRoundTrips(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := fsm.Resources{MemoryMiB: fsm.Unlimited, SwapMiB: fsm.Unlimited, CPUs: fsm.Unlimited, Pids: 256}
-	if s := specs[0]; s.Resources != want || s.MaxBody != fsm.Unlimited {
+	want := appspec.Resources{MemoryMiB: appspec.Unlimited, SwapMiB: appspec.Unlimited, CPUs: appspec.Unlimited,
+		Pids: 256}
+	if s := specs[0]; s.Resources != want || s.MaxBody != appspec.Unlimited {
 		t.Errorf("resources = %+v, max_body = %d; want no limits", s.Resources, s.MaxBody)
 	}
 	if text, err := Marshal(specs[0]); err != nil || strings.Count(string(text), ": unlimited\n") != 4 {

@@ -10,6 +10,7 @@ import (
 	"orch/agent/cluster"
 	"orch/agent/control"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const (
@@ -82,9 +83,9 @@ func checkRequest(v *fsm.State, r api.RebootRequest) error {
 	case r.ID == "" || len(r.ID) > maxIDLength || r.All == (len(r.Nodes) > 0):
 		return fmt.Errorf("%w: expected an id of 1 to %d bytes, and either nodes or all", api.ErrBadRequest, maxIDLength)
 	case r.DeadlineMS < minDeadline.Milliseconds() || r.DeadlineMS > maxDeadline.Milliseconds():
-		return fmt.Errorf("%w: invalid deadline %s: expected 1m to 24h", api.ErrBadRequest, fsm.FormatDuration(time.Duration(r.DeadlineMS)*time.Millisecond))
+		return fmt.Errorf("%w: invalid deadline %s: expected 1m to 24h", api.ErrBadRequest, appspec.FormatDuration(time.Duration(r.DeadlineMS)*time.Millisecond))
 	case r.TrafficDelayMS < 0 || r.TrafficDelayMS > time.Hour.Milliseconds():
-		return fmt.Errorf("%w: invalid traffic delay %s: expected 0 to 1h", api.ErrBadRequest, fsm.FormatDuration(time.Duration(r.TrafficDelayMS)*time.Millisecond))
+		return fmt.Errorf("%w: invalid traffic delay %s: expected 0 to 1h", api.ErrBadRequest, appspec.FormatDuration(time.Duration(r.TrafficDelayMS)*time.Millisecond))
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestListeningIsReportedOnlyWhenItChanges(t *testing.T) {
@@ -32,7 +33,7 @@ func TestListeningIsReportedOnlyWhenItChanges(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			spec := fsm.Spec{Name: "a", Private: !x.isPublic, Health: fsm.Health{Type: fsm.HealthNone}}
+			spec := appspec.Spec{Name: "a", Private: !x.isPublic, Health: appspec.Health{Type: appspec.HealthNone}}
 			v := &fsm.State{Level: x.level, Services: []fsm.Service{{Name: "a", Spec: spec}}, Containers: []fsm.Container{
 				{Service: "a", Number: 1, Node: "n1", Observed: fsm.Running},
 				{Service: "a", Number: 2, Node: "n2", Observed: fsm.Running},

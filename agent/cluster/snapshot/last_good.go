@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // LeftOut is an update that a restore does not bring back, because it has not served. Exports store it.
@@ -73,7 +74,7 @@ func LastGood(v *fsm.State) (*fsm.State, map[string]LeftOut) {
 	for i, sv := range served.Services {
 		_, wasGood := sv.LastGood()
 		for _, name := range slices.Sorted(maps.Keys(sv.Spec.DependsOn)) {
-			only := fsm.Spec{Name: sv.Name, DependsOn: map[string]string{name: sv.Spec.DependsOn[name]}}
+			only := appspec.Spec{Name: sv.Name, DependsOn: map[string]string{name: sv.Spec.DependsOn[name]}}
 			if leftOut[sv.Name].Good != 0 && served.CheckDependencies(only) != nil { // it has served without that one
 				spec := &served.Services[i].Spec
 				spec.DependsOn = maps.Clone(spec.DependsOn)

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -33,7 +34,7 @@ func testState(t testing.TB) *fsm.State {
 	for i, c := range []fsm.Command{
 		fsm.InitCluster{ClusterID: clusterID},
 		fsm.PutNode{Node: fsm.Node{ID: "n1", Addr: "10.0.0.1", RaftAddr: "10.0.0.1:7481", APIAddr: "10.0.0.1:7480"}},
-		fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "acts:1"}.WithDefaults()},
+		fsm.PutService{Spec: appspec.Spec{Name: "acts", Image: "acts:1"}.WithDefaults()},
 		fsm.Place{Service: "acts", Number: 1, Node: "n1", Port: 8000},
 	} {
 		data, err := fsm.Encode(1000, c)

@@ -1,6 +1,9 @@
 package health
 
-import "orch/fsm"
+import (
+	"orch/fsm"
+	"orch/fsm/appspec"
+)
 
 // Verdict is what the result of a check means.
 type Verdict string
@@ -83,10 +86,10 @@ func classify(c Check, h History, excuse excuse) (Verdict, Result) {
 // failsGuess reports whether the result comes from the connection check that orch has guessed.
 func (c Check) failsGuess() bool {
 	s := c.spec()
-	isConnectionCheck := s.HealthType() == fsm.HealthTCP && s.Health.Failures == 1
+	isConnectionCheck := s.HealthType() == appspec.HealthTCP && s.Health.Failures == 1
 	return c.IsGuessed && (isConnectionCheck || c.Result.Code == fsm.CauseFallback)
 }
 
-func (c Check) spec() fsm.Spec { return c.Service.SpecOf(c.Row) }
+func (c Check) spec() appspec.Spec { return c.Service.SpecOf(c.Row) }
 
 func (c Check) nodeIsDown() bool { return nodeIsDown(c.View, c.Row) }

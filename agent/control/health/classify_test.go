@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const defaultPath = "/api/v1/_health"
@@ -49,9 +49,9 @@ func TestClassification(t *testing.T) {
 		ofAnother   = Check{Result: pass.Result, AddressMayBeReused: true}
 	)
 	isNew := startedAgo(time.Second)
-	byConnection := withSpec(func(s *fsm.Spec) { s.Health.Type = fsm.HealthTCP })
-	optional := withSpec(func(s *fsm.Spec) {
-		s.Health.Command, s.Health.IgnoreAfter = []string{"curl"}, fsm.Duration(time.Minute)
+	byConnection := withSpec(func(s *appspec.Spec) { s.Health.Type = appspec.HealthTCP })
+	optional := withSpec(func(s *appspec.Spec) {
+		s.Health.Command, s.Health.IgnoreAfter = []string{"curl"}, appspec.Duration(time.Minute)
 	})
 	unresponsive := func(s *scene) { s.row.Silent = ago(time.Second) }
 

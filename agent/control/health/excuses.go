@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const (
@@ -77,7 +78,7 @@ func (h *History) allowMissingDefaultPath(c Check, builds *PassedBuilds) Result 
 	s := c.spec()
 	if c.Result.Outcome == Succeeded {
 		h.lacksDefaultPath = false
-		if s.HealthType() == fsm.HealthHTTP && s.UsesDefaultHealthCheck() && !c.AddressMayBeReused {
+		if s.HealthType() == appspec.HealthHTTP && s.UsesDefaultHealthCheck() && !c.AddressMayBeReused {
 			builds.defaultPath.add(c.Row.Build)
 		}
 	}
@@ -136,7 +137,7 @@ func (h *History) rememberExcuse(c Check, excuse excuse, builds *PassedBuilds) {
 }
 
 // HasOptionalCommand reports whether health.ignore_after applies to the health check of a spec.
-func HasOptionalCommand(s fsm.Spec) bool { return s.Health.IgnoreAfter != 0 && s.ChecksByCommand() }
+func HasOptionalCommand(s appspec.Spec) bool { return s.Health.IgnoreAfter != 0 && s.ChecksByCommand() }
 
 // hasOptionalCommand is false on a dead node, where no command runs.
 func (c Check) hasOptionalCommand() bool { return HasOptionalCommand(c.spec()) && !c.nodeIsDown() }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // now is the time (ms) of every test.
@@ -20,8 +21,8 @@ type scene struct {
 }
 
 func newScene() *scene {
-	spec := fsm.Spec{Name: "web", Project: "shop", Image: "web"}.WithDefaults()
-	spec.Health.Silence = fsm.Duration(time.Minute)
+	spec := appspec.Spec{Name: "web", Project: "shop", Image: "web"}.WithDefaults()
+	spec.Health.Silence = appspec.Duration(time.Minute)
 
 	healthy := fsm.Container{Service: "web", Number: 1, Node: "a", Build: 1, Since: ago(time.Hour), Began: ago(2 * time.Hour),
 		Desired: fsm.Running, Observed: fsm.Running, Status: true, WasHealthy: true}
@@ -63,7 +64,7 @@ func sceneWith(changes []change) *scene {
 
 func with(changes ...change) []change { return changes }
 
-func withSpec(edit func(*fsm.Spec)) change {
+func withSpec(edit func(*appspec.Spec)) change {
 	return func(s *scene) {
 		edit(&s.service().Spec)
 		s.service().Revisions[0].Spec = s.service().Spec

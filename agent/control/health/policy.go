@@ -2,6 +2,7 @@ package health
 
 import (
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Leader provides what the state does not show.
@@ -40,7 +41,7 @@ func (p *Policy) subject(sv fsm.Service, row fsm.Container) subject {
 	return subject{p, sv, row, p.leader.History(row)}
 }
 
-func (s subject) spec() fsm.Spec { return s.service.SpecOf(s.row) }
+func (s subject) spec() appspec.Spec { return s.service.SpecOf(s.row) }
 
 // Step is what the leader has to do for a row now.
 type Step int
@@ -145,7 +146,7 @@ func (s subject) failsButAnswers() bool {
 		return false
 	case h.Verdict != Timeout:
 		return h.Verdict == Failed
-	case s.spec().Protocol == fsm.TCP: // the kernel accepts connections for a hung process too
+	case s.spec().Protocol == appspec.TCP: // the kernel accepts connections for a hung process too
 		return false
 	case h.Serving == ServingUnknown:
 		return recorded == fsm.RowFailingCheck

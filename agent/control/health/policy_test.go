@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // fails gives the row a number of failures that the leader has not recorded yet.
@@ -51,7 +52,7 @@ func noStandIn(s *scene) { s.noStandIn = true }
 func database(upFor time.Duration) change {
 	return func(s *scene) {
 		v := s.view
-		v.Services = append(v.Services, fsm.Service{Name: "xdb", Spec: fsm.Spec{Name: "xdb", Project: "shop"}})
+		v.Services = append(v.Services, fsm.Service{Name: "xdb", Spec: appspec.Spec{Name: "xdb", Project: "shop"}})
 		v.Containers = append(v.Containers, fsm.Container{Service: "xdb", Number: 1, Node: "a",
 			Desired: fsm.Running, Observed: fsm.Running, Status: upFor > 0, Since: ago(upFor)})
 		s.row, s.other = &v.Containers[0], &v.Containers[1]

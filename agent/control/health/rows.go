@@ -4,12 +4,13 @@ import (
 	"slices"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // MayFailOpen reports whether a row can become RowFailingCheck. An unproven version must pass its checks, and a
 // replica is fenced by its kill.
 func MayFailOpen(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
-	isReplica := sv.SpecOf(row).HasScope(fsm.ScopeReplica)
+	isReplica := sv.SpecOf(row).HasScope(appspec.ScopeReplica)
 	return v.AtLevel() >= fsm.ResilienceLevel && sv.BuildWasGood(row.Build) && !isReplica
 }
 

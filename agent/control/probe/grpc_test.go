@@ -12,7 +12,7 @@ import (
 	grpchealth "google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -37,7 +37,7 @@ func serveGRPC(t *testing.T, s healthpb.HealthCheckResponse_ServingStatus) strin
 }
 
 func TestProbeGRPC(t *testing.T) {
-	s := fsm.Spec{Protocol: fsm.HTTP2}
+	s := appspec.Spec{Protocol: appspec.HTTP2}
 	wantProbeResult(t, serveGRPC(t, healthpb.HealthCheckResponse_SERVING), s, "")
 	wantProbeResult(t, serveGRPC(t, healthpb.HealthCheckResponse_UNKNOWN), s, "")
 	wantProbeResult(t, serveGRPC(t, healthpb.HealthCheckResponse_NOT_SERVING), s, "gRPC health check returned NOT_SERVING")
@@ -55,7 +55,7 @@ func TestProbeGRPC(t *testing.T) {
 	defer web.Close()
 	addr := web.Listener.Addr().String()
 	wantProbeResult(t, addr, s, "") // another protocol over HTTP/2
-	s.Health = fsm.Health{Type: fsm.HealthHTTP, Path: "/healthy"}
+	s.Health = appspec.Health{Type: appspec.HealthHTTP, Path: "/healthy"}
 	wantProbeResult(t, addr, s, "")
 	s.Health.Path = "/unhealthy"
 	wantProbeResult(t, addr, s, "GET /unhealthy returned 404")
@@ -63,7 +63,7 @@ func TestProbeGRPC(t *testing.T) {
 	old := httptest.NewServer(http.NotFoundHandler())
 	defer old.Close()
 	p := New(nil)
-	if err := p.Check(t.Context(), old.Listener.Addr().String(), fsm.Spec{Protocol: fsm.HTTP2}, time.Minute); err == nil ||
+	if err := p.Check(t.Context(), old.Listener.Addr().String(), appspec.Spec{Protocol: appspec.HTTP2}, time.Minute); err == nil ||
 		strings.Contains(err.Error(), "timeout") {
 		t.Errorf("a server that speaks HTTP/1.1 only: %v", err)
 	}

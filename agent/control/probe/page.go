@@ -8,6 +8,7 @@ import (
 
 	"orch/agent/control/health"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // A probe of a page looks like the request of a visitor. Applications reject or report other names, and may
@@ -63,8 +64,8 @@ func wasClosed(err error) bool {
 }
 
 func (p *Prober) requestPage(ctx context.Context, target PageTarget, path string, timeout time.Duration) (int, error) {
-	s := fsm.Spec{Protocol: target.Protocol, KeepAlive: new(false)}
-	s.Health = fsm.Health{Type: fsm.HealthHTTP, Path: path, Host: target.Host}
+	s := appspec.Spec{Protocol: target.Protocol, KeepAlive: new(false)}
+	s.Health = appspec.Health{Type: appspec.HealthHTTP, Path: path, Host: target.Host}
 
 	proto := "http"
 	if target.HTTPS {
@@ -83,7 +84,7 @@ func (p *Prober) requestPage(ctx context.Context, target PageTarget, path string
 
 // Serving tries two pages, because either may need the database. With plain TCP, only an open port can be seen.
 func (p *Prober) Serving(ctx context.Context, target PageTarget) health.Serving {
-	if target.Protocol == fsm.TCP {
+	if target.Protocol == appspec.TCP {
 		if p.OpenPort(ctx, target.Addr) != nil {
 			return health.ServesNothing
 		}

@@ -10,7 +10,7 @@ import (
 	"net/http"
 	"time"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // dialTimeout limits connecting. The bridge address of a removed container takes 3 s to fail,
@@ -69,12 +69,12 @@ func (p *Prober) Close() { p.http.CloseIdleConnections() }
 
 // Check runs the spec's health check against addr once. If that is not a network check, it tries a
 // TCP connection instead. It returns nil or an *Unhealthy.
-func (p *Prober) Check(ctx context.Context, addr string, s fsm.Spec, timeout time.Duration) error {
+func (p *Prober) Check(ctx context.Context, addr string, s appspec.Spec, timeout time.Duration) error {
 	return p.probeWithHeader(ctx, addr, s, nil, timeout)
 }
 
 // probeWithHeader is like Check, but adds header to the request of an HTTP check.
-func (p *Prober) probeWithHeader(ctx context.Context, addr string, s fsm.Spec, header http.Header,
+func (p *Prober) probeWithHeader(ctx context.Context, addr string, s appspec.Spec, header http.Header,
 	timeout time.Duration) error {
 	if addr == "" {
 		return &Unhealthy{Reason: "no address to probe", dialFailed: true}
@@ -85,9 +85,9 @@ func (p *Prober) probeWithHeader(ctx context.Context, addr string, s fsm.Spec, h
 
 	var err error
 	switch s.HealthType() {
-	case fsm.HealthHTTP:
+	case appspec.HealthHTTP:
 		err = p.probeHTTP(ctx, addr, s, header)
-	case fsm.HealthGRPC:
+	case appspec.HealthGRPC:
 		err = p.probeGRPC(ctx, addr)
 	default:
 		err = p.probeTCP(ctx, addr, timeout)
@@ -97,7 +97,7 @@ func (p *Prober) probeWithHeader(ctx context.Context, addr string, s fsm.Spec, h
 
 // probeHTTP runs an HTTP health check. Only a 2xx status is healthy, and redirects are not
 // followed.
-func (p *Prober) probeHTTP(ctx context.Context, addr string, s fsm.Spec, header http.Header) error {
+func (p *Prober) probeHTTP(ctx context.Context, addr string, s appspec.Spec, header http.Header) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+s.Health.Path, nil)
 	if err != nil {
 		return err
@@ -107,7 +107,7 @@ func (p *Prober) probeHTTP(ctx context.Context, addr string, s fsm.Spec, header 
 	req.Close = !s.ReusesConnections()
 
 	transport := p.http
-	if s.Protocol == fsm.HTTP2 {
+	if s.Protocol == appspec.HTTP2 {
 		transport = p.http2
 	}
 

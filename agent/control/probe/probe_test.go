@@ -16,6 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -81,7 +82,7 @@ func TestProbeHTTP(t *testing.T) {
 		"nowhere":     {"", "/ok", "no address to probe", false, true},
 		"bad address": {"127.0.0.1:99999", "/ok", "address 99999: invalid port", false, true},
 	} {
-		err := p.Check(context.Background(), tc.addr, fsm.Spec{Health: fsm.Health{Path: tc.path}}, probeTimeoutFor(tc.want))
+		err := p.Check(context.Background(), tc.addr, appspec.Spec{Health: appspec.Health{Path: tc.path}}, probeTimeoutFor(tc.want))
 		if tc.want == "" {
 			if err != nil {
 				t.Errorf("%s: %v", name, err)
@@ -106,10 +107,10 @@ func TestProbeSendsHostHeader(t *testing.T) {
 	p := New(nil)
 	defer p.Close()
 	addr := srv.Listener.Addr().String()
-	if err := p.Check(t.Context(), addr, fsm.Spec{Health: fsm.Health{Path: "/", Host: "shop.example"}}, time.Minute); err != nil {
+	if err := p.Check(t.Context(), addr, appspec.Spec{Health: appspec.Health{Path: "/", Host: "shop.example"}}, time.Minute); err != nil {
 		t.Error(err)
 	}
-	if err := p.Check(t.Context(), addr, fsm.Spec{Health: fsm.Health{Path: "/"}}, time.Minute); err == nil {
+	if err := p.Check(t.Context(), addr, appspec.Spec{Health: appspec.Health{Path: "/"}}, time.Minute); err == nil {
 		t.Error("probe without a Host header succeeded, want an error")
 	}
 }
@@ -127,7 +128,8 @@ func TestProbeReusesConnection(t *testing.T) {
 	p := New(nil)
 	defer p.Close()
 	for range 20 {
-		if err := p.Check(context.Background(), srv.Listener.Addr().String(), fsm.Spec{Health: fsm.Health{Path: "/"}},
+		if err := p.Check(context.Background(), srv.Listener.Addr().String(),
+			appspec.Spec{Health: appspec.Health{Path: "/"}},
 			time.Minute); err != nil {
 			t.Fatal(err)
 		}
@@ -138,7 +140,7 @@ func TestProbeReusesConnection(t *testing.T) {
 }
 
 // wantProbeResult probes addr and expects the reason want, or "" for healthy.
-func wantProbeResult(t *testing.T, addr string, s fsm.Spec, want string) {
+func wantProbeResult(t *testing.T, addr string, s appspec.Spec, want string) {
 	t.Helper()
 	p := New(nil)
 	defer p.Close()
@@ -168,7 +170,7 @@ func TestProbeNamesARejectedHost(t *testing.T) {
 		{"/421", "private.test", "returned 421 for the Host in health.host", fsm.CauseHostRejected},
 		{"/404", "", "returned 404", ""},
 	} {
-		s := fsm.Spec{Health: fsm.Health{Path: tt.path, Host: tt.host}}.WithDefaults()
+		s := appspec.Spec{Health: appspec.Health{Path: tt.path, Host: tt.host}}.WithDefaults()
 		u, ok := errors.AsType[*Unhealthy](p.Check(t.Context(), addr, s, time.Minute))
 		if !ok || u.Code != tt.code || !strings.HasSuffix(u.Reason, tt.want) {
 			t.Errorf("%s: result = %#v, want %q with code %q", tt.path, u, tt.want, tt.code)
@@ -188,7 +190,7 @@ func TestProbesFollowKeepAlive(t *testing.T) {
 		})
 		defer p.Close()
 
-		s := fsm.Spec{KeepAlive: &keepAlive, Health: fsm.Health{Path: "/health"}}
+		s := appspec.Spec{KeepAlive: &keepAlive, Health: appspec.Health{Path: "/health"}}
 		for range 3 {
 			if err := p.Check(t.Context(), server.Listener.Addr().String(), s, time.Minute); err != nil {
 				t.Fatal(err)

@@ -7,7 +7,7 @@ import (
 	"io"
 	"time"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // tcpMinOpenTime is how long an idle connection must stay open to count as healthy. Docker's
@@ -41,5 +41,5 @@ func (p *Prober) probeTCP(ctx context.Context, addr string, timeout time.Duratio
 
 // OpenPort returns nil if addr accepts a connection and keeps it open.
 func (p *Prober) OpenPort(ctx context.Context, addr string) error {
-	return p.Check(ctx, addr, fsm.Spec{Health: fsm.Health{Type: fsm.HealthTCP}}, ServingTimeout)
+	return p.Check(ctx, addr, appspec.Spec{Health: appspec.Health{Type: appspec.HealthTCP}}, ServingTimeout)
 }

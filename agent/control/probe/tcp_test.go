@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -20,7 +20,8 @@ func TestTCPProbeThatRunsOutOfTimeIsATimeout(t *testing.T) {
 			return conn, nil
 		})
 
-		err := p.Check(t.Context(), "a:8000", fsm.Spec{Health: fsm.Health{Type: fsm.HealthTCP}}, time.Second)
+		err := p.Check(t.Context(), "a:8000", appspec.Spec{Health: appspec.Health{Type: appspec.HealthTCP}},
+			time.Second)
 		if unhealthy, ok := errors.AsType[*Unhealthy](err); !ok || !unhealthy.Silent {
 			t.Errorf("probe = %v, want a timeout", err)
 		}
@@ -28,7 +29,7 @@ func TestTCPProbeThatRunsOutOfTimeIsATimeout(t *testing.T) {
 }
 
 func TestProbeTCP(t *testing.T) {
-	tcp := fsm.Spec{Protocol: fsm.TCP}
+	tcp := appspec.Spec{Protocol: appspec.TCP}
 	untilClosed := func(c *net.TCPConn) { c.Read(make([]byte, 1)) }
 	wantProbeResult(t, testutil.Serve(t, untilClosed), tcp, "")
 	wantProbeResult(t, testutil.Serve(t, func(c *net.TCPConn) { c.Write([]byte("220 ready\r\n")) }), tcp, "")

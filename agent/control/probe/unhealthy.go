@@ -13,6 +13,7 @@ import (
 
 	"orch/agent/control/health"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Unhealthy is a failed health check. Reason is short enough for a table column.
@@ -81,7 +82,7 @@ func AsUnhealthy(err error, timeout time.Duration) error {
 }
 
 // StatusFailure describes a bad status of the HTTP check of a spec. location is the response's header.
-func StatusFailure(s fsm.Spec, addr string, status int, location string) *Unhealthy {
+func StatusFailure(s appspec.Spec, addr string, status int, location string) *Unhealthy {
 	failure := &Unhealthy{
 		Reason: fmt.Sprintf("GET %s returned %d", WithoutQuery(s.Health.Path), status),
 		Code:   health.CauseOfStatus(status, s.Health.Path, location),

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func (f *fakeBackend) prune() {
@@ -16,7 +17,7 @@ func (f *fakeBackend) prune() {
 	clear(f.images)
 }
 
-var putNextRevision = fsm.PutService{Spec: fsm.Spec{Name: "shop", Image: "shop:8"}.WithDefaults()}
+var putNextRevision = fsm.PutService{Spec: appspec.Spec{Name: "shop", Image: "shop:8"}.WithDefaults()}
 
 func TestPrunedImageOfAnEarlierRevisionIsReportedAndNotFetched(t *testing.T) {
 	m := &fakeBackend{pull: func(context.Context) error { return nil }}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // removingEngine deletes an image with its last name, and keeps all names of an image in use.
@@ -65,7 +66,7 @@ func TestOnlyDeletedImagesAreReportedAsRemoved(t *testing.T) {
 	s, c, log := newIdleStore(t, e)
 	var names []string
 	for _, key := range []string{"sha256:used", "sha256:tagged", "sha256:free", "sha256:later", "sha256:current"} {
-		mustPropose(t, c, fsm.PutService{Spec: fsm.Spec{Name: "shop", Image: "shop:7"}.WithDefaults(), Digest: key})
+		mustPropose(t, c, fsm.PutService{Spec: appspec.Spec{Name: "shop", Image: "shop:7"}.WithDefaults(), Digest: key})
 		mustPropose(t, c, fsm.HaveImage{Node: "n1", Key: key, Has: true})
 		e.addImage(s.localName(key), LocalImage{ID: key})
 		names = append(names, s.localName(key))

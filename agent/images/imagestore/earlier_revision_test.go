@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // No node wants the image of an earlier revision, but 'orchctl run --revision' needs it.
@@ -18,7 +19,7 @@ func TestImageOfAnEarlierRevisionIsFetchedOnRequest(t *testing.T) {
 		m := &fakeBackend{pull: func(context.Context) error { return pullErr }}
 		withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, c *fakeCluster, s *Store) {
 			sv, _ := c.View().Service("shop")
-			mustPropose(t, c, fsm.PutService{Spec: fsm.Spec{Name: "shop", Image: "shop:8"}.WithDefaults()})
+			mustPropose(t, c, fsm.PutService{Spec: appspec.Spec{Name: "shop", Image: "shop:8"}.WithDefaults()})
 			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 			defer cancel()
 			if id, reason, err := s.ID(ctx, sv.Newest()); err != nil || !strings.Contains(id+reason, want) {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // oneRegistry has images only under one name.
@@ -31,7 +32,7 @@ func TestDigestIsPulledUnderEveryNameThatItHas(t *testing.T) {
 		s, c, _ := newIdleStore(t, removingEngine{fakeBackend: backend})
 		s.registry = oneRegistry{backend, name}
 		for _, service := range []string{"a", "b"} {
-			mustPropose(t, c, fsm.PutService{Spec: fsm.Spec{Name: service, Image: service + ":1", Private: true}.WithDefaults(), Digest: registryDigest})
+			mustPropose(t, c, fsm.PutService{Spec: appspec.Spec{Name: service, Image: service + ":1", Private: true}.WithDefaults(), Digest: registryDigest})
 		}
 		image, _ := c.View().Image(registryDigest)
 		if found, _, err := s.ensureImage(t.Context(), image, func(string) {}); err != nil || found.ID != "pulled" || s.pulledName(t.Context(), image) != name {

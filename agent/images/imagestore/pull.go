@@ -14,10 +14,11 @@ import (
 	"github.com/docker/go-units"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // errStalled aborts a transfer that makes no progress.
-var errStalled = fmt.Errorf("transfer made no progress for %s", fsm.FormatDuration(stallTimeout))
+var errStalled = fmt.Errorf("transfer made no progress for %s", appspec.FormatDuration(stallTimeout))
 
 // errEngineUnavailable means that the engine could not be queried, so the image may or may not be
 // present.
@@ -143,7 +144,7 @@ func (s *Store) findOrFetch(ctx context.Context, image fsm.KeptImage, report fun
 	from, err := s.fetchImage(ctx, image, report)
 	if errors.Is(err, errPlatformMismatch) && s.acceptsLocalBuild(image) {
 		localBuild, oerr := s.engine.Image(ctx, image.Name)
-		if oerr == nil && localBuild.ID != "" && !s.views.View().IsForeignImage(fsm.Spec{Image: image.Name}, localBuild.Fingerprint) {
+		if oerr == nil && localBuild.ID != "" && !s.views.View().IsForeignImage(appspec.Spec{Image: image.Name}, localBuild.Fingerprint) {
 			return localBuild, "", nil
 		}
 	}

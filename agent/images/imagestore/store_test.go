@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const registryDigest, fingerprintKey = "sha256:d16e", "1:f1"
@@ -147,7 +148,7 @@ func withRunningStore(t *testing.T, backend *fakeBackend, put fsm.PutService, f 
 		for _, id := range []string{"n1", "n2"} {
 			must(fsm.PutNode{Node: fsm.Node{ID: id, Addr: id, APIAddr: id, RaftAddr: id}})
 		}
-		put.Spec = fsm.Spec{Name: "shop", Image: "shop:7"}.WithDefaults()
+		put.Spec = appspec.Spec{Name: "shop", Image: "shop:7"}.WithDefaults()
 		must(put)
 		if backend.images == nil {
 			backend.images = map[string]LocalImage{}
@@ -378,7 +379,7 @@ func TestLowDiskSpaceRemovesOldRevisionImages(t *testing.T) {
 	m := &fakeBackend{pull: func(context.Context) error { return nil }}
 	withRunningStore(t, m, fsm.PutService{Digest: registryDigest}, func(t *testing.T, c *fakeCluster, s *Store) {
 		synctest.Wait()
-		next := fsm.PutService{Spec: fsm.Spec{Name: "shop", Image: "shop:7"}.WithDefaults(), Digest: "sha256:d17e"}
+		next := fsm.PutService{Spec: appspec.Spec{Name: "shop", Image: "shop:7"}.WithDefaults(), Digest: "sha256:d17e"}
 		if _, err := c.Propose(t.Context(), next); err != nil {
 			t.Fatal(err)
 		}

@@ -20,6 +20,7 @@ import (
 	"orch/agent/control"
 	"orch/agent/network/acme"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Service manages the TLS certificates of the public port. It encrypts and decrypts
@@ -90,7 +91,7 @@ func (c *Service) Pair(files [][]byte) (fsm.PutCertificate, error) {
 
 	var names []string
 	for _, name := range pair.Chain[0].DNSNames {
-		if name = fsm.NormalHost(name); fsm.ValidHost(name) {
+		if name = appspec.NormalHost(name); appspec.ValidHost(name) {
 			names = append(names, name)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"orch/agent/cluster"
 	"orch/agent/cluster/pki"
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -87,8 +88,9 @@ func TestStatusReportsCertificateProblems(t *testing.T) {
 	at := func(d time.Duration) int64 { return now.Add(d).UnixMilli() }
 	const day = 24 * time.Hour
 	v := &fsm.State{
-		ACME:     fsm.ACME{Directory: "https://acme.example"},
-		Services: []fsm.Service{{Name: "shop", Spec: fsm.Spec{Hosts: []string{"a.example", "b.example", "c.example"}}}},
+		ACME: fsm.ACME{Directory: "https://acme.example"},
+		Services: []fsm.Service{{Name: "shop",
+			Spec: appspec.Spec{Hosts: []string{"a.example", "b.example", "c.example"}}}},
 		Certificates: []fsm.Certificate{
 			{Names: []string{"a.example"}, Reason: "no such host", RetryAt: at(time.Hour), TriedAt: at(0)},
 			{Names: []string{"b.example"}, Pair: fsm.KeyPair{From: at(-60 * day), Until: at(30 * day)}},

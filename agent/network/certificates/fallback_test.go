@@ -7,6 +7,7 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestProxyGetsPriorityAndFallback(t *testing.T) {
@@ -23,7 +24,7 @@ func TestStatusOfExpiredOwnCertificate(t *testing.T) {
 	at := func(hours time.Duration) int64 { return now.Add(hours * time.Hour).UnixMilli() }
 	v := &fsm.State{
 		Level: fsm.NewestLevel, ACME: fsm.ACME{Directory: "https://acme.example"},
-		Services:     []fsm.Service{{Name: "shop", Spec: fsm.Spec{Hosts: []string{"a.example"}}}},
+		Services:     []fsm.Service{{Name: "shop", Spec: appspec.Spec{Hosts: []string{"a.example"}}}},
 		Certificates: []fsm.Certificate{{Names: []string{"a.example"}, Own: true, Pair: fsm.KeyPair{From: at(-9), Until: at(-1)}, Reason: "no such host", TriedAt: at(0)}},
 	}
 	if got := Impairments(v, now); len(got) != 2 || !strings.HasSuffix(got[0].Reason, ": no such host") {

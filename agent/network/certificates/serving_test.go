@@ -20,6 +20,7 @@ import (
 
 	"orch/agent/cluster/pki"
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/proxy"
 	"orch/scripts/testkit/testutil"
 )
@@ -197,7 +198,7 @@ func TestStatusReportsAnExpiredCertificateWhoseOrderWaits(t *testing.T) {
 	now := time.Now()
 	v := &fsm.State{
 		ACME:         fsm.ACME{Directory: "https://acme.example", PausedUntil: now.Add(time.Hour).UnixMilli()},
-		Services:     []fsm.Service{{Name: "shop", Spec: fsm.Spec{Hosts: []string{"shop.test"}}}},
+		Services:     []fsm.Service{{Name: "shop", Spec: appspec.Spec{Hosts: []string{"shop.test"}}}},
 		Certificates: []fsm.Certificate{{Names: []string{"shop.test"}, Pair: fsm.KeyPair{Until: now.UnixMilli()}}},
 	}
 	if got := Impairments(v, now); len(got) != 1 || !strings.Contains(got[0].Reason, "shop.test expired at") {

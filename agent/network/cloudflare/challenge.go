@@ -12,6 +12,7 @@ import (
 
 	"orch/agent/lib/backoff"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const (
@@ -112,7 +113,7 @@ func waitForTXT(ctx context.Context, servers []string, query func(server string)
 	for _, server := range servers {
 		for found, err := query(server); !found; found, err = query(server) {
 			if late := time.Now().After(deadline); late && err == nil {
-				return fmt.Errorf("%s does not serve it after %s: check that the name is not delegated to other servers", server, fsm.FormatDuration(propagationTimeout))
+				return fmt.Errorf("%s does not serve it after %s: check that the name is not delegated to other servers", server, appspec.FormatDuration(propagationTimeout))
 			} else if late {
 				break
 			}

@@ -25,6 +25,7 @@ import (
 	"orch/agent/cluster/pki"
 	"orch/agent/network/failover"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const (
@@ -142,7 +143,7 @@ func selectZones(ctx context.Context, c *client, names []string) ([]fsm.DNSZone,
 	}
 	named := map[string]bool{}
 	for _, name := range names {
-		name = fsm.NormalHost(name)
+		name = appspec.NormalHost(name)
 		named[name] = true
 		if !slices.ContainsFunc(zones, func(z fsm.DNSZone) bool { return z.Name == name }) {
 			return nil, fmt.Errorf("--zone %q: expected an active zone that the token can access", name)

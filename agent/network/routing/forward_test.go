@@ -9,13 +9,14 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // A container that shares its node's address must not lead to the machine's other ports.
 func TestForwardWithoutOwnAddressReachesOnlyTheDeclaredPort(t *testing.T) {
 	v := &fsm.State{
 		Nodes:    []fsm.Node{{ID: "n1", Addr: "10.0.0.1"}},
-		Services: []fsm.Service{{Name: "db", Spec: fsm.Spec{ContainerPort: 8000}, Revisions: []fsm.Revision{{Spec: fsm.Spec{ContainerPort: 8000}}}}},
+		Services: []fsm.Service{{Name: "db", Spec: appspec.Spec{ContainerPort: 8000}, Revisions: []fsm.Revision{{Spec: appspec.Spec{ContainerPort: 8000}}}}},
 	}
 	for localAddr, want := range map[string]string{"": "10.0.0.1:8000", "127.0.0.1:8000": "127.0.0.1:8000", "10.0.0.1:8000": "10.0.0.1:8000", "10.9.9.9:8001": "10.9.9.9:8001"} {
 		var dialed string

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const project, service = "shop-a", "shop-a-web"
@@ -28,8 +29,8 @@ type previewCluster struct {
 
 func startPreviewCluster(t *testing.T) *previewCluster {
 	c := &previewCluster{t: t, store: fsm.NewStore()}
-	spec := fsm.Spec{Name: service, Project: project, Private: true, Scale: fsm.Scale{Max: 1}, Resources: fsm.Resources{MemoryMiB: 64},
-		Separated: fsm.Separated{Services: map[string]string{"web": service}}}.WithDefaults()
+	spec := appspec.Spec{Name: service, Project: project, Private: true, Scale: appspec.Scale{Max: 1}, Resources: appspec.Resources{MemoryMiB: 64},
+		Separated: appspec.Separated{Services: map[string]string{"web": service}}}.WithDefaults()
 	c.commit(fsm.InitCluster{ClusterID: "c", Level: fsm.ProjectLevel}, fsm.PutNode{Node: fsm.Node{ID: "n1", Addr: "10.0.0.1", RaftAddr: "10.0.0.1:7481", APIAddr: "10.0.0.1:7480"}},
 		fsm.PutProject{Name: "shop", Isolated: true, Settings: fsm.ProjectSettings{Previews: fsm.PreviewSettings{Domain: "preview.example"}}},
 		fsm.PutPreview{Parent: "shop", Name: "a", Expires: 1e15}, fsm.PutService{Spec: spec}, fsm.EndRollout{Service: service, Revision: 1, Outcome: fsm.Good})

@@ -5,11 +5,13 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/proxy"
 )
 
 func TestPreviewThatFallsAsleepGetsNoRequests(t *testing.T) {
-	spec := fsm.Spec{Name: "web", Project: "shop-a", Headers: map[string]string{"x-robots-tag": "all"}}.WithDefaults()
+	spec := appspec.Spec{Name: "web", Project: "shop-a",
+		Headers: map[string]string{"x-robots-tag": "all"}}.WithDefaults()
 	v := &fsm.State{Level: fsm.ProjectLevel, Nodes: []fsm.Node{{ID: "n1", Addr: "10.0.0.1", Status: fsm.NodeAlive}},
 		Projects:   []fsm.Project{{Name: "shop-a", Preview: fsm.Preview{Parent: "shop"}}},
 		Services:   []fsm.Service{{Name: "web", Spec: spec, Stopped: true, Asleep: true}},

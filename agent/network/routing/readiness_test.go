@@ -7,6 +7,7 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/fixture"
 )
 
@@ -18,7 +19,7 @@ func TestOnlyReadyContainersAreRouted(t *testing.T) {
 		apply(fsm.SetReadiness{Row: row.Row(), Reason: "GET /primary returned 503"})
 	}
 	sv, _ := store.View().Service("acts")
-	sv.Spec.Ready = &fsm.Probe{Path: "/primary"}
+	sv.Spec.Ready = &appspec.Probe{Path: "/primary"}
 	apply(fsm.PutService{Spec: sv.Spec})
 
 	setUnready(1)

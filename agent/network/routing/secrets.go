@@ -13,6 +13,7 @@ import (
 	"orch/agent/api/specfile"
 	"orch/agent/cluster/pki"
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/proxy"
 )
 
@@ -46,9 +47,9 @@ func (r *routingSecrets) addTo(t *proxy.Table, v *fsm.State, clusterKey []byte) 
 		sealed, sealedFor := s.Spec.BasicAuth, s.Name
 		if p, _ := v.Project(s.Spec.Project); p.IsPreview() && s.Spec.Public() {
 			rules := v.PreviewSettingsOf(p)
-			t.Services[i].Allow = allowedByBoth(t.Services[i].Allow, specfile.AllowedPrefixes(fsm.Spec{Allow: rules.Allow}))
+			t.Services[i].Allow = allowedByBoth(t.Services[i].Allow, specfile.AllowedPrefixes(appspec.Spec{Allow: rules.Allow}))
 			if len(rules.BasicAuth) > 0 { // a request has only one password
-				sealed, sealedFor = rules.BasicAuth, fsm.PreviewsPrefix+p.Preview.Parent
+				sealed, sealedFor = rules.BasicAuth, appspec.PreviewsPrefix+p.Preview.Parent
 			}
 		}
 		if !s.Spec.Sticky && len(sealed) == 0 {
@@ -91,7 +92,7 @@ func allowedByBoth(a, b []netip.Prefix) []netip.Prefix {
 
 // unsealHashes keeps a user whose hash cannot be unsealed, because a service without users is open.
 func (r *routingSecrets) unsealHashes(service string, sealed map[string]string) map[string]string {
-	unsealed, _ := fsm.Spec{BasicAuth: sealed}.MapSecrets(func(key, name, value string) (string, error) { // the callback never fails
+	unsealed, _ := appspec.Spec{BasicAuth: sealed}.MapSecrets(func(key, name, value string) (string, error) { // the callback never fails
 		hash, err := pki.OpenEnv(r.clusterKey, service, name, value)
 		if err != nil {
 			r.log.Error("a user cannot log in through this node; check that its cluster.key equals that of the other nodes",

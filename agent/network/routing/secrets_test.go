@@ -10,10 +10,11 @@ import (
 
 	"orch/agent/cluster/pki"
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/proxy"
 )
 
-func servicesWithSecrets(r *routingSecrets, clusterKey []byte, specs ...fsm.Spec) []proxy.Service {
+func servicesWithSecrets(r *routingSecrets, clusterKey []byte, specs ...appspec.Spec) []proxy.Service {
 	v := &fsm.State{}
 	for _, s := range specs {
 		v.Services = append(v.Services, fsm.Service{Name: s.Name, Spec: s})
@@ -34,7 +35,8 @@ func TestHashesThatCannotBeUnsealedKeepTheServiceClosed(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got := servicesWithSecrets(r, c.nodeKey, fsm.Spec{Name: "web", BasicAuth: map[string]string{"bob": sealed}})[0]
+		got := servicesWithSecrets(r, c.nodeKey, appspec.Spec{Name: "web",
+			BasicAuth: map[string]string{"bob": sealed}})[0]
 		if !maps.Equal(got.BasicAuth, map[string]string{"bob": c.want}) || got.StickyKeys != nil {
 			t.Errorf("table %d: users = %q, sticky keys = %x; want bob with %q and no keys", i, got.BasicAuth, got.StickyKeys, c.want)
 		}
@@ -46,7 +48,7 @@ func TestHashesThatCannotBeUnsealedKeepTheServiceClosed(t *testing.T) {
 
 func TestStickyKeysDependOnlyOnClusterAndService(t *testing.T) {
 	keysOf := func(clusterKey []byte, service, image string) [][]byte {
-		return servicesWithSecrets(&routingSecrets{}, clusterKey, fsm.Spec{Name: service, Image: image, Sticky: true})[0].StickyKeys
+		return servicesWithSecrets(&routingSecrets{}, clusterKey, appspec.Spec{Name: service, Image: image, Sticky: true})[0].StickyKeys
 	}
 	key := pki.NewSealKey()
 	first := keysOf(key, "a", "a:1")
@@ -75,7 +77,7 @@ func TestPreviewCannotWeakenItsParentsAccessRules(t *testing.T) {
 		if c.users != "" {
 			rules.BasicAuth = map[string]string{c.users: parents}
 		}
-		spec := fsm.Spec{Name: "web", Project: "shop-a", Allow: strings.Fields(c.allow), BasicAuth: map[string]string{"own": own}}
+		spec := appspec.Spec{Name: "web", Project: "shop-a", Allow: strings.Fields(c.allow), BasicAuth: map[string]string{"own": own}}
 		v := &fsm.State{Services: []fsm.Service{{Name: "web", Spec: spec}},
 			Projects: []fsm.Project{{Name: "shop", Settings: fsm.ProjectSettings{Previews: rules}}, {Name: "shop-a", Preview: fsm.Preview{Parent: "shop"}}}}
 		table := Table(v, "n1", NewLocalRestarts(func() {}))
@@ -93,7 +95,7 @@ func TestLoginKeyFollowsThePasswordForPreviews(t *testing.T) {
 		rules := fsm.PreviewSettings{BasicAuth: map[string]string{"team": sealed}}
 		v := &fsm.State{Projects: []fsm.Project{{Name: "shop", Settings: fsm.ProjectSettings{Previews: rules}},
 			{Name: "shop-a", Preview: fsm.Preview{Parent: "shop"}}}}
-		for _, s := range []fsm.Spec{{Name: "api", Project: "shop-a"}, {Name: "web", Project: "shop-a"},
+		for _, s := range []appspec.Spec{{Name: "api", Project: "shop-a"}, {Name: "web", Project: "shop-a"},
 			{Name: "parent", Project: "shop", BasicAuth: map[string]string{"team": own}}} {
 			v.Services = append(v.Services, fsm.Service{Name: s.Name, Spec: s})
 		}

@@ -16,6 +16,7 @@ import (
 	"orch/agent/api/specfile"
 	"orch/agent/network/wireguard"
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/proxy"
 )
 
@@ -29,14 +30,15 @@ func Table(v *fsm.State, self string, restarts *LocalRestarts) proxy.Table {
 		p := proxy.Service{
 			Name: s.Name, Routes: ownedRoutes(s, owners), Mode: s.Spec.Turn, HealthPath: healthPath(s.Spec), HealthHost: s.Spec.Health.Host,
 			HealthTimeout: time.Duration(s.Spec.Health.Timeout),
-			StripPrefix:   s.Spec.StripPrefix, TCP: s.Spec.Protocol == fsm.TCP, ExposeInternal: s.Spec.ExposeInternal,
-			DebugHeaders: s.Spec.DebugHeaders, CountAll: s.Spec.Scale.Count == fsm.AllRequests, Page: s.Spec.Page,
+			StripPrefix:   s.Spec.StripPrefix, TCP: s.Spec.Protocol == appspec.TCP,
+			ExposeInternal: s.Spec.ExposeInternal,
+			DebugHeaders:   s.Spec.DebugHeaders, CountAll: s.Spec.Scale.Count == appspec.AllRequests, Page: s.Spec.Page,
 			Headers: responseHeaders(s.Spec), Redirects: redirectRules(s.Spec), Uncounted: s.Spec.Uncounted,
 			MaxBody: s.Spec.MaxBody, Timeout: time.Duration(s.Spec.Timeout),
 			Port: s.Spec.ContainerPort, Targets: portTargets(v, s.Name, self, restarts),
 			Compress: s.Spec.Compress, Allow: specfile.AllowedPrefixes(s.Spec),
 			DenyAddresses: specfile.DeniedPrefixes(s.Spec), DenyAgents: s.Spec.Deny.Agents,
-			Expected: v.ExpectsContainer(s), Unchecked: s.Spec.HealthType() == fsm.HealthNone,
+			Expected: v.ExpectsContainer(s), Unchecked: s.Spec.HealthType() == appspec.HealthNone,
 			SlowAfter: s.Spec.Alert.MaxP95(), FirstStart: isFirstStart(s), NoKeepAlive: !s.Spec.ReusesConnections(),
 			FailsTogether: v.FailsTogether(s.Name), MaxInFlight: s.Spec.MaxInFlight, LostNodes: lost,
 		}
@@ -63,7 +65,7 @@ func Table(v *fsm.State, self string, restarts *LocalRestarts) proxy.Table {
 
 			own := s.SpecOf(c)
 			p.HealthTimeout = max(p.HealthTimeout, time.Duration(own.Health.Timeout))
-			row.HTTP2 = own.Protocol == fsm.HTTP2
+			row.HTTP2 = own.Protocol == appspec.HTTP2
 
 			if healthPath(own) != p.HealthPath || own.Health.Host != p.HealthHost {
 				row.HealthPath, row.HealthHost = healthPath(own), own.Health.Host
@@ -109,26 +111,26 @@ func portTargets(v *fsm.State, service, self string, restarts *LocalRestarts) (o
 }
 
 // healthPath returns the path of the HTTP health check, or "" if the declared port has none.
-func healthPath(s fsm.Spec) string {
-	if s.HealthType() != fsm.HealthHTTP || s.HealthPort() != s.ContainerPort {
+func healthPath(s appspec.Spec) string {
+	if s.HealthType() != appspec.HealthHTTP || s.HealthPort() != s.ContainerPort {
 		return ""
 	}
 	return s.Health.Path
 }
 
 // responseHeaders and redirectRules sort their results, so that equal specs give equal tables.
-func responseHeaders(s fsm.Spec) (out []proxy.Header) {
+func responseHeaders(s appspec.Spec) (out []proxy.Header) {
 	for _, name := range slices.Sorted(maps.Keys(s.Headers)) {
 		out = append(out, proxy.Header{Name: name, Value: s.Headers[name]})
 	}
 	return out
 }
 
-func redirectRules(s fsm.Spec) (out []proxy.Redirect) {
+func redirectRules(s appspec.Spec) (out []proxy.Redirect) {
 	for _, from := range slices.Sorted(maps.Keys(s.Redirect)) {
-		r := proxy.Redirect{From: fsm.NormalHost(from), To: s.Redirect[from]}
+		r := proxy.Redirect{From: appspec.NormalHost(from), To: s.Redirect[from]}
 		if strings.HasPrefix(from, "/") {
-			r.From = fsm.NormalRoute("", from).Path
+			r.From = appspec.NormalRoute("", from).Path
 		}
 		out = append(out, r)
 	}
@@ -137,12 +139,12 @@ func redirectRules(s fsm.Spec) (out []proxy.Redirect) {
 
 // ownedRoutes returns the routes that a service owns, in each form that a request path may have:
 // clients may or may not escape a character.
-func ownedRoutes(s fsm.Service, owners map[fsm.Route]string) []string {
+func ownedRoutes(s fsm.Service, owners map[appspec.Route]string) []string {
 	routes := make([]string, 0, len(s.Spec.Routes))
 	for _, host := range s.Spec.Names() {
 		first := len(routes)
 		for _, r := range s.Spec.Routes {
-			own := fsm.NormalRoute(host, r)
+			own := appspec.NormalRoute(host, r)
 			if owners[own] != s.Name {
 				continue
 			}

@@ -9,6 +9,7 @@ import (
 
 	"orch/agent/ops/status"
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/proxy"
 	"orch/scripts/testkit/fixture"
 )
@@ -38,12 +39,12 @@ func TestTableDialsOwnContainersDirectly(t *testing.T) {
 func TestTableHasTheSpecsProxySettings(t *testing.T) {
 	s := fixture.NewStore(t)
 	fixture.Apply(t, s, s.View().Applied+1, fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20})
-	spec := fsm.Spec{
-		Name: "shop", Image: "x", Routes: []string{"/shop"}, StripPrefix: true, Hosts: []string{"www.shop.example"}, Page: "<p>Soon", Scale: fsm.Scale{Count: fsm.AllRequests},
+	spec := appspec.Spec{
+		Name: "shop", Image: "x", Routes: []string{"/shop"}, StripPrefix: true, Hosts: []string{"www.shop.example"}, Page: "<p>Soon", Scale: appspec.Scale{Count: appspec.AllRequests},
 		Headers: map[string]string{"B": "2", "A": ""}, Redirect: map[string]string{"WWW.shop.example": "https://shop.example", "/Old/": "/new"},
 	}
 	fixture.Apply(t, s, s.View().Applied+1, fsm.PutService{Spec: spec.WithDefaults()})
-	fixture.Apply(t, s, s.View().Applied+1, fsm.PutService{Spec: fsm.Spec{Name: "db", Image: "x", Protocol: fsm.TCP}.WithDefaults()})
+	fixture.Apply(t, s, s.View().Applied+1, fsm.PutService{Spec: appspec.Spec{Name: "db", Image: "x", Protocol: appspec.TCP}.WithDefaults()})
 	for _, sv := range Table(s.View(), "n1", NewLocalRestarts(func() {})).Services {
 		if isShop := sv.Name == "shop"; sv.StripPrefix != isShop || sv.CountAll != isShop || (sv.Page == "<p>Soon") != isShop || sv.TCP != (sv.Name == "db") {
 			t.Errorf("%+v", sv)
@@ -59,7 +60,7 @@ func TestTableHasTheSpecsProxySettings(t *testing.T) {
 func TestTableHasEachContainersProtocol(t *testing.T) {
 	s := fixture.NewStore(t)
 	fixture.Apply(t, s, s.View().Applied+1, fsm.SetLevel{Level: 8, Seen: 1 << 20})
-	fixture.Apply(t, s, s.View().Applied+1, fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "acts", Protocol: fsm.HTTP2}.WithDefaults()})
+	fixture.Apply(t, s, s.View().Applied+1, fsm.PutService{Spec: appspec.Spec{Name: "acts", Image: "acts", Protocol: appspec.HTTP2}.WithDefaults()})
 	fixture.Apply(t, s, s.View().Applied+1, fsm.Place{Service: "acts", Number: 4, Node: "n1", Port: 8003})
 	fixture.Apply(t, s, s.View().Applied+1, fsm.Observe{Node: "n1", Service: "acts", Number: 4, Generation: 1, Phase: fsm.Running})
 	row, _ := s.View().Container("acts", 4)
@@ -78,7 +79,7 @@ func TestTableHasEachContainersProtocol(t *testing.T) {
 // A route appears once in each form that clients send.
 func TestTableHasEachRouteOnce(t *testing.T) {
 	s := fixture.NewStore(t)
-	for _, sv := range []fsm.Spec{{Name: "late"}, {Name: "cafe", Routes: []string{"/caf%C3%A9", "/menu/"}}} {
+	for _, sv := range []appspec.Spec{{Name: "late"}, {Name: "cafe", Routes: []string{"/caf%C3%A9", "/menu/"}}} {
 		sv.Image = "x"
 		fixture.Apply(t, s, s.View().Applied+1, fsm.PutService{Spec: sv.WithDefaults()})
 	}
@@ -99,8 +100,10 @@ func TestTableHasHosts(t *testing.T) {
 	s := fixture.NewStore(t)
 	fixture.Apply(t, s, s.View().Applied+1, fsm.SetLevel{Level: 6, Seen: 1 << 20})
 	for _, c := range []fsm.PutService{
-		{Spec: fsm.Spec{Name: "shop", Hosts: []string{"Shop.example.", "*.example"}, Routes: []string{"/", "/menu/"}}},
-		{Spec: fsm.Spec{Name: "late", Hosts: []string{"shop.example"}, Routes: []string{"/", "/late"}}, Shadowed: true},
+		{Spec: appspec.Spec{Name: "shop", Hosts: []string{"Shop.example.", "*.example"},
+			Routes: []string{"/", "/menu/"}}},
+		{Spec: appspec.Spec{Name: "late", Hosts: []string{"shop.example"}, Routes: []string{"/", "/late"}},
+			Shadowed: true},
 	} {
 		c.Spec.Image = "x"
 		c.Spec = c.Spec.WithDefaults()
@@ -121,18 +124,18 @@ func TestTableHasHosts(t *testing.T) {
 
 func TestTableKeepsOldHealthPathDuringRollout(t *testing.T) {
 	s := fixture.NewStore(t)
-	spec := fsm.Spec{Name: "acts", Image: "acts", Health: fsm.Health{Path: "/new"}}.WithDefaults()
+	spec := appspec.Spec{Name: "acts", Image: "acts", Health: appspec.Health{Path: "/new"}}.WithDefaults()
 	fixture.Apply(t, s, s.View().Applied+1, fsm.PutService{Spec: spec})
 	got := Table(s.View(), "n1", NewLocalRestarts(func() {})).Services[0]
 	if got.HealthPath != "/new" || got.Rows[0].HealthPath != "/api/v1/_health" {
 		t.Errorf("asked at %q, row 1 at %q", got.HealthPath, got.Rows[0].HealthPath)
 	}
 	fixture.Apply(t, s, s.View().Applied+1, fsm.SetLevel{Level: 8, Seen: 1 << 20})
-	for _, kind := range []string{fsm.HealthNone, fsm.HealthHTTP} {
+	for _, kind := range []string{appspec.HealthNone, appspec.HealthHTTP} {
 		spec.Health.Type = kind
 		fixture.Apply(t, s, s.View().Applied+1, fsm.PutService{Spec: spec})
 		got = Table(s.View(), "n1", NewLocalRestarts(func() {})).Services[0]
-		if checked := kind == fsm.HealthHTTP; (got.HealthPath != "") != checked || got.Rows[0].Unasked || got.Rows[0].HealthPath == "" {
+		if checked := kind == appspec.HealthHTTP; (got.HealthPath != "") != checked || got.Rows[0].Unasked || got.Rows[0].HealthPath == "" {
 			t.Errorf("with type %s: asked at %q, row 1 %+v", kind, got.HealthPath, got.Rows[0])
 		}
 	}

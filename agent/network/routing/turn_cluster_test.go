@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/proxy"
 )
 
@@ -61,7 +62,7 @@ func withTurnCluster(t *testing.T, cfg turnClusterConfig, test func(*testing.T, 
 
 		for i := range cfg.services {
 			name := fmt.Sprintf("s%03d", i)
-			spec := fsm.Spec{Name: name, Image: "acts", Hosts: []string{name + ".test"}, Turn: cfg.turn}
+			spec := appspec.Spec{Name: name, Image: "acts", Hosts: []string{name + ".test"}, Turn: cfg.turn}
 			spec.DebugHeaders = true
 			c.mustApply(fsm.PutService{Spec: spec.WithDefaults()})
 			c.names = append(c.names, name)

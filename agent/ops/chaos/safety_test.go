@@ -7,6 +7,7 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // A degraded or changing cluster rejects a fault, and the error says what to run.
@@ -39,7 +40,7 @@ func TestUnsafeFaultsAreRejected(t *testing.T) {
 			b.state.Containers, b.state.Services[0].Decision.Desired = b.state.Containers[:1], 1
 		}, crash, "orchctl scale acts 2"},
 		"waits for data": {func(b *safetyCheck) {
-			b.state.Services[0].Spec.Volumes = []fsm.Volume{{Name: "db", IfLost: fsm.IfLostWait}}
+			b.state.Services[0].Spec.Volumes = []appspec.Volume{{Name: "db", IfLost: appspec.IfLostWait}}
 		}, crash, "volume db"},
 		"leader":         {func(*safetyCheck) {}, api.ChaosRequest{Fault: api.LeaderKilled}, ""},
 		"no spare voter": {func(b *safetyCheck) { b.votes = api.Votes{All: 2, Able: 2} }, api.ChaosRequest{Fault: api.LeaderKilled}, "2 of 2 voters"},

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"orch/agent/api"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // maxRedactedLines limits each container's share of a redacted log, which is held in memory.
@@ -16,7 +16,7 @@ const maxRedactedLines = 100
 // Redacting adds LogQuery.Redact to a Service.
 type Redacting struct {
 	*Service
-	Unseal func(fsm.Spec) (fsm.Spec, error)
+	Unseal func(appspec.Spec) (appspec.Spec, error)
 }
 
 // Logs hides the service's secrets if q.Redact is set.

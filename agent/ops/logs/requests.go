@@ -14,6 +14,7 @@ import (
 	"orch/agent/lib/backoff"
 	"orch/agent/ops/logs/archive"
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/proxy"
 )
 
@@ -84,7 +85,7 @@ func NewRequestLog(c RequestConfig) *RequestLog {
 // Record implements proxy.Config.RecordRequest. It never waits for the disk.
 func (l *RequestLog) Record(r proxy.RecordedRequest) {
 	kind := api.RecordedRequest{
-		Number: r.Number, Method: printable(r.Method, maxMethod), Host: printable(fsm.NormalHost(r.Host), maxHost),
+		Number: r.Number, Method: printable(r.Method, maxMethod), Host: printable(appspec.NormalHost(r.Host), maxHost),
 		Path: foldPath(r.Target), Status: r.Status, Failed: r.Failed, Slow: r.Slow, Reason: r.Reason,
 	}
 

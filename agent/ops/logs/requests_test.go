@@ -11,14 +11,15 @@ import (
 	"orch/agent/api"
 	"orch/agent/ops/logs/archive"
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/proxy"
 )
 
 func openRequestLog(dir string) (*RequestLog, *History) {
 	v := &fsm.State{Nodes: []fsm.Node{{ID: "n1"}}, Services: []fsm.Service{
-		{Name: "shop", Spec: fsm.Spec{Project: "a"},
+		{Name: "shop", Spec: appspec.Spec{Project: "a"},
 			Revisions: []fsm.Revision{{Number: 1, Build: 1}, {Number: 2, Build: 1}}},
-		{Name: "web", Spec: fsm.Spec{Project: "b"}},
+		{Name: "web", Spec: appspec.Spec{Project: "b"}},
 	}}
 	view, logger := func() *fsm.State { return v }, slog.New(slog.DiscardHandler)
 	l := NewRequestLog(RequestConfig{Self: "n1", Dir: dir, Keep: time.Hour, View: view, Logger: logger})

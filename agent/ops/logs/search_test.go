@@ -19,6 +19,7 @@ import (
 	"orch/agent/ops/logs/archive"
 	"orch/agent/runner/engine"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 var noon = time.Date(1999, 3, 1, 12, 0, 0, 0, time.UTC)
@@ -35,7 +36,7 @@ func shopState() *fsm.State {
 	return &fsm.State{
 		Level: fsm.ProjectLevel, Applied: 100, Stamp: 100, Nodes: []fsm.Node{{ID: "n1", Status: fsm.NodeAlive}},
 		Projects:   []fsm.Project{{Name: "shop", Created: 5}, {Name: "staging", Created: 6}},
-		Services:   []fsm.Service{{Name: "web", Added: 10, Spec: fsm.Spec{Project: "shop"}}},
+		Services:   []fsm.Service{{Name: "web", Added: 10, Spec: appspec.Spec{Project: "shop"}}},
 		Containers: []fsm.Container{{Service: "web", Number: 1, Node: "n1"}},
 	}
 }

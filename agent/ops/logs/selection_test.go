@@ -5,12 +5,13 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestRemovedServiceOfAnOpenedBackupNeedsItsProject(t *testing.T) {
 	v := &fsm.State{
 		Projects: []fsm.Project{{Name: "shop-b", Preview: fsm.Preview{Parent: "shop", OpenedBackup: true}}},
-		Services: []fsm.Service{{Name: "current", Spec: fsm.Spec{Project: "shop-b"}}},
+		Services: []fsm.Service{{Name: "current", Spec: appspec.Spec{Project: "shop-b"}}},
 	}
 	for _, c := range []struct {
 		service, project string

@@ -10,6 +10,7 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Finding is one thing that is wrong with one node.
@@ -213,7 +214,7 @@ func (f Finding) remedy(v *fsm.State) string {
 	}
 
 	return "check its firewall's " + rules + "; once those containers are gone, this is shown for another " +
-		fsm.FormatDuration(dialMemory)
+		appspec.FormatDuration(dialMemory)
 }
 
 // NetworkImpairments describes the findings about the network. A node lists the others among its own impairments.

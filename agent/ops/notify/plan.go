@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The types of notices. Receivers match them, so they never change.
@@ -118,7 +119,7 @@ func advanceAlert(a fsm.Alert, p *Problem, unknown bool, now int64) (fsm.Alert, 
 	case !a.Firing && elapsed(a.ClearSince, now) >= resolveAfter(0):
 		a.Since = 0
 	case a.Firing && elapsed(a.ClearSince, now) >= resolveAfter(a.Count):
-		lasted := "it lasted " + fsm.FormatDuration(elapsed(a.Since, a.ClearSince).Round(time.Second))
+		lasted := "it lasted " + appspec.FormatDuration(elapsed(a.Since, a.ClearSince).Round(time.Second))
 		if a.Count == 0 {
 			lasted = "it began before the deployment that was last reported, after which " + lasted
 			a.Count = 1

@@ -7,6 +7,7 @@ import (
 
 	"orch/agent/api/plan"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // lastNotices returns the notices for the events of the latest command.
@@ -57,8 +58,8 @@ func TestFailedUpdateSaysThatTheDataStayed(t *testing.T) {
 	database := strings.Repeat("d", 40)
 	hint := "orchctl postgres restore --database " + database + " --at "
 	v.Histories[0].Deployments[0].NextMigration = 1000
-	v.Services = []fsm.Service{{Name: long, Spec: fsm.Spec{Project: long, EnvSet: map[string]fsm.SetVariable{
-		"DATABASE_URL": {Attachment: fsm.Attachment{Database: database, RestoreHint: hint + "{time}"}}}}}}
+	v.Services = []fsm.Service{{Name: long, Spec: appspec.Spec{Project: long, EnvSet: map[string]appspec.SetVariable{
+		"DATABASE_URL": {Attachment: appspec.Attachment{Database: database, RestoreHint: hint + "{time}"}}}}}}
 	if got := lastNotices(v); len(got) != 1 || !strings.Contains(got[0].Advice, hint+"2026-05-01T11:54:59Z'") {
 		t.Errorf("notices with an attached database = %+v, want the command that restores it", got)
 	}

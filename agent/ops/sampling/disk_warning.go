@@ -18,7 +18,7 @@ import (
 	"orch/agent/lib/backoff"
 	"orch/agent/lib/disk"
 	"orch/agent/storage/volumecopy"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const (
@@ -134,7 +134,7 @@ func (c *DiskChecker) check(ctx context.Context) (warnings []api.ResourceWarning
 			Reason: fmt.Sprintf(
 				"the disk of %s on %s is %.0f%% full, and fills in about %s at the rate of the last 6 hours%s",
 				dir, c.Self, 100*float64(d.used)/float64(d.used+d.free),
-				fsm.FormatDuration(max(c.timeLeft(dir, d).Round(10*time.Minute), time.Minute)), volumes),
+				appspec.FormatDuration(max(c.timeLeft(dir, d).Round(10*time.Minute), time.Minute)), volumes),
 			Advice: "free some space or enlarge the disk; see 'orchctl volume ls', and 'docker system df' on that node",
 		})
 	}
@@ -154,7 +154,7 @@ func (c *DiskChecker) inodeWarnings(dir string, inodes disk.Inodes) []api.Resour
 		Reason: fmt.Sprintf(
 			"the disk of %s on %s uses %.0f%% of its inodes, and fills in about %s at the rate of the last 6 hours",
 			dir, c.Self, 100*float64(used)/float64(inodes.Total),
-			fsm.FormatDuration(max(left.Round(10*time.Minute), time.Minute))),
+			appspec.FormatDuration(max(left.Round(10*time.Minute), time.Minute))),
 		Advice: "delete files or enlarge the disk; 'du --inodes -d 2' in that directory shows where the files are",
 	}}
 }

@@ -14,6 +14,7 @@ import (
 	"orch/agent/runner"
 	"orch/agent/runner/engine"
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/proxy"
 )
 
@@ -44,7 +45,7 @@ type LoadSampler struct {
 // SampleInFlight adds up the time that requests are in flight. Queued requests count too, or a limit
 // would hide the demand.
 func (l *LoadSampler) SampleInFlight(ctx context.Context) error {
-	wants := func(s fsm.Scale) bool { return s.InFlight > 0 || s.Workers > 0 }
+	wants := func(s appspec.Scale) bool { return s.InFlight > 0 || s.Workers > 0 }
 	return l.sampleWhileNeeded(ctx, inFlightSampleInterval, wants, func(services scaledServices, span time.Duration) {
 		_, earlier := l.Predecessor.MergeLoads(0, nil)
 		ofPredecessor := sumByService(earlier)
@@ -75,7 +76,7 @@ func sumByService(rows []proxy.RowLoad) map[string]int {
 func (l *LoadSampler) SampleCPU(ctx context.Context) error {
 	used := map[string]time.Duration{} // by container name
 	failing := false
-	return l.sampleWhileNeeded(ctx, cpuSampleInterval, func(s fsm.Scale) bool { return s.CPU > 0 }, func(services scaledServices, _ time.Duration) {
+	return l.sampleWhileNeeded(ctx, cpuSampleInterval, func(s appspec.Scale) bool { return s.CPU > 0 }, func(services scaledServices, _ time.Duration) {
 		current := map[string]time.Duration{}
 		var errs error
 		for _, row := range l.Views.Committed().RowsOn(l.Self) {
@@ -117,11 +118,11 @@ func (l *LoadSampler) SampleCPU(ctx context.Context) error {
 }
 
 // scaledServices are the services that autoscale on one metric, by name.
-type scaledServices map[string]fsm.Scale
+type scaledServices map[string]appspec.Scale
 
 // sampleWhileNeeded calls f at each interval while a service autoscales on this metric, and sleeps
 // otherwise. span is the time since the last call, or 0 after a sleep.
-func (l *LoadSampler) sampleWhileNeeded(ctx context.Context, interval time.Duration, wants func(fsm.Scale) bool, f func(services scaledServices, span time.Duration)) error {
+func (l *LoadSampler) sampleWhileNeeded(ctx context.Context, interval time.Duration, wants func(appspec.Scale) bool, f func(services scaledServices, span time.Duration)) error {
 	changed, unsubscribe := l.Views.Store.Subscribe()
 	defer unsubscribe()
 

@@ -13,6 +13,7 @@ import (
 	"orch/agent/lib/backoff"
 	"orch/agent/runner"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const (
@@ -105,7 +106,7 @@ func (c *MemoryChecker) check(ctx context.Context) (warnings []api.ResourceWarni
 		warnings = append(warnings, api.ResourceWarning{
 			Code: "memory", Subject: sv.Name, Service: sv.Name,
 			Reason: fmt.Sprintf("container %s/%d on %s has been close to its memory limit for %s: it uses %s of %s",
-				sv.Name, row.Number, c.Self, fsm.FormatDuration(time.Since(high.Since).Round(time.Minute)),
+				sv.Name, row.Number, c.Self, appspec.FormatDuration(time.Since(high.Since).Round(time.Minute)),
 				units.BytesSize(float64(high.Bytes)), units.BytesSize(limit)),
 			Advice: fmt.Sprintf("it is killed at the limit; raise that, "+
 				"or look for a leak with 'orchctl stats %s --since 24h'", sv.Name),

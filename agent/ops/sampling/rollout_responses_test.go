@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/proxy"
 )
 
@@ -156,7 +157,7 @@ func TestResponseReporter(t *testing.T) {
 func TestResponsesAreCountedOnlyDuringAnUpdate(t *testing.T) {
 	for name, change := range map[string]func(*fsm.State){
 		"a lower level":    func(v *fsm.State) { v.Level-- },
-		"a TCP service":    func(v *fsm.State) { v.Services[0].Spec.Protocol = fsm.TCP },
+		"a TCP service":    func(v *fsm.State) { v.Services[0].Spec.Protocol = appspec.TCP },
 		"an ended rollout": func(v *fsm.State) { v.Services[0].Revisions[2].Outcome = fsm.Failed },
 		"a good build":     func(v *fsm.State) { v.Services[0].Revisions[2].Build = 1 },
 		"no old container": func(v *fsm.State) { v.Containers[0].Build = 3 },

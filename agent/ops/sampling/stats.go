@@ -14,6 +14,7 @@ import (
 	"orch/agent/runner"
 	"orch/agent/runner/engine"
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/proxy"
 )
 
@@ -198,8 +199,8 @@ func memoryLimits(v *fsm.State, node string) map[stats.Container]float32 {
 	return limits
 }
 
-// memoryLimit returns bytes, or 0 for fsm.Unlimited.
-func memoryLimit(s fsm.Spec) int64 { return max(0, s.Resources.MemoryMiB) << 20 }
+// memoryLimit returns bytes, or 0 for appspec.Unlimited.
+func memoryLimit(s appspec.Spec) int64 { return max(0, s.Resources.MemoryMiB) << 20 }
 
 // restartCounter counts the restarts of a node's containers from one state to the next.
 type restartCounter struct {
@@ -236,7 +237,7 @@ func countReplicas(v *fsm.State) map[string]stats.Replicas {
 func tcpServices(v *fsm.State) map[string]bool {
 	tcp := map[string]bool{}
 	for _, sv := range v.Services {
-		tcp[sv.Name] = sv.Spec.Protocol == fsm.TCP
+		tcp[sv.Name] = sv.Spec.Protocol == appspec.TCP
 	}
 	return tcp
 }

@@ -11,23 +11,25 @@ import (
 
 	"orch/agent/api/stats"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestMemoryWarningNeedsTenMinutesOfAnonymousMemory(t *testing.T) {
 	for name, c := range map[string]struct {
 		limitMiB     int64
 		anonymousMiB uint64
-		rule         fsm.Percent
+		rule         appspec.Percent
 		want         int
 	}{
 		"high":       {100, 95, "", 1},
 		"file cache": {100, 50, "", 0},
 		"off":        {100, 95, "off", 0},
 		"own limit":  {100, 60, "50%", 1},
-		"unlimited":  {fsm.Unlimited, 95, "", 0},
+		"unlimited":  {appspec.Unlimited, 95, "", 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			spec := fsm.Spec{Resources: fsm.Resources{MemoryMiB: c.limitMiB}, Alert: fsm.AlertRules{Memory: c.rule}}
+			spec := appspec.Spec{Resources: appspec.Resources{MemoryMiB: c.limitMiB},
+				Alert: appspec.AlertRules{Memory: c.rule}}
 			v := &fsm.State{
 				Services: []fsm.Service{
 					{Name: "web", Spec: spec, Revisions: []fsm.Revision{{Number: 1, Build: 1, Spec: spec}}},

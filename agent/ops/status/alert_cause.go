@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // recentDeployment is for how long a deployment is named as a possible cause.
@@ -36,7 +37,7 @@ func (c change) describe(now int64) string {
 		return ""
 	}
 	age := time.Duration(now-c.at) * time.Millisecond
-	return fmt.Sprintf("%s began %s ago; ", c.name, fsm.FormatDuration(max(age.Round(time.Minute), time.Minute)))
+	return fmt.Sprintf("%s began %s ago; ", c.name, appspec.FormatDuration(max(age.Round(time.Minute), time.Minute)))
 }
 
 // projectDeployments returns the history of a service's project, oldest first.

@@ -10,6 +10,7 @@ import (
 	"orch/agent/api/stats"
 	"orch/agent/ops/notify"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const (
@@ -67,7 +68,7 @@ func wasReplacedAfter(sv fsm.Service, onset time.Time, now int64) bool {
 func alertsOfWindow(
 	v *fsm.State, sv fsm.Service, nodes map[string]api.Measurements, now int64,
 ) (failing, slow *api.RequestAlert) {
-	if sv.Stopped || sv.Removing || sv.Spec.Protocol == fsm.TCP || v.IsPreview(sv.Spec.Project) {
+	if sv.Stopped || sv.Removing || sv.Spec.Protocol == appspec.TCP || v.IsPreview(sv.Spec.Project) {
 		return nil, nil
 	}
 	failing, slow = judgeRequests(v, sv, nodes, now, func(m api.Measurements) nodeRequests {
@@ -162,7 +163,7 @@ func judgeRequests(
 	}
 
 	if limit := sv.Spec.Alert.MaxP95(); limit > 0 && share(sum.Slow) > stats.SlowShare {
-		slow = alert(sum.Slow, describe(sum.Slow, "took over "+fsm.FormatDuration(limit)), "--slow")
+		slow = alert(sum.Slow, describe(sum.Slow, "took over "+appspec.FormatDuration(limit)), "--slow")
 	}
 
 	return failing, slow

@@ -9,6 +9,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/api/stats"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 var alertTime = time.Date(2026, 3, 1, 14, 30, 0, 0, time.UTC)
@@ -28,8 +29,8 @@ func measuredWeb(requests, failed, slow uint64, age time.Duration) api.Measureme
 func TestRuleForFailingAndSlow(t *testing.T) {
 	v := &fsm.State{Projects: []fsm.Project{{Name: "pr-1"}}}
 	v.Projects[0].Preview.Parent = "shop"
-	with := func(r fsm.AlertRules) fsm.Service { return fsm.Service{Spec: fsm.Spec{Alert: r}} }
-	p95, allBad := fsm.AlertRules{P95: "2s"}, [][3]uint64{{100, 100, 100}}
+	with := func(r appspec.AlertRules) fsm.Service { return fsm.Service{Spec: appspec.Spec{Alert: r}} }
+	p95, allBad := appspec.AlertRules{P95: "2s"}, [][3]uint64{{100, 100, 100}}
 	for name, x := range map[string]struct {
 		service       fsm.Service
 		nodes         [][3]uint64 // requests, failed and slow
@@ -39,17 +40,17 @@ func TestRuleForFailingAndSlow(t *testing.T) {
 		"at both thresholds":  {fsm.Service{}, [][3]uint64{{100, 10, 0}}, true, false},
 		"below the share":     {fsm.Service{}, [][3]uint64{{101, 10, 0}}, false, false},
 		"too few failures":    {fsm.Service{}, [][3]uint64{{9, 9, 0}}, false, false},
-		"own share":           {with(fsm.AlertRules{Errors: "1%"}), [][3]uint64{{1000, 10, 0}}, true, false},
+		"own share":           {with(appspec.AlertRules{Errors: "1%"}), [][3]uint64{{1000, 10, 0}}, true, false},
 		"p95 has no default":  {fsm.Service{}, allBad, true, false},
-		"off":                 {with(fsm.AlertRules{Errors: "off", P95: "off"}), allBad, false, false},
+		"off":                 {with(appspec.AlertRules{Errors: "off", P95: "off"}), allBad, false, false},
 		"p95 at its limit":    {with(p95), [][3]uint64{{100, 0, 5}}, false, false},
 		"p95 above its limit": {with(p95), [][3]uint64{{100, 0, 6}}, false, true},
 		"nodes add up":        {with(p95), [][3]uint64{{5, 5, 1}, {5, 5, 0}}, true, true},
 		"nodes dilute":        {with(p95), [][3]uint64{{20, 20, 20}, {1000, 0, 0}}, false, false},
-		"stopped":             {fsm.Service{Stopped: true, Spec: fsm.Spec{Alert: p95}}, allBad, false, false},
-		"being removed":       {fsm.Service{Removing: true, Spec: fsm.Spec{Alert: p95}}, allBad, false, false},
-		"preview":             {fsm.Service{Spec: fsm.Spec{Project: "pr-1", Alert: p95}}, allBad, false, false},
-		"TCP":                 {fsm.Service{Spec: fsm.Spec{Protocol: fsm.TCP}}, allBad, false, false},
+		"stopped":             {fsm.Service{Stopped: true, Spec: appspec.Spec{Alert: p95}}, allBad, false, false},
+		"being removed":       {fsm.Service{Removing: true, Spec: appspec.Spec{Alert: p95}}, allBad, false, false},
+		"preview":             {fsm.Service{Spec: appspec.Spec{Project: "pr-1", Alert: p95}}, allBad, false, false},
+		"TCP":                 {fsm.Service{Spec: appspec.Spec{Protocol: appspec.TCP}}, allBad, false, false},
 	} {
 		nodes := map[string]api.Measurements{"older": {}}
 		for i, n := range x.nodes {
@@ -77,7 +78,7 @@ func TestAlertNamesADeploymentOfTheLastHour(t *testing.T) {
 		v := &fsm.State{Histories: []fsm.ProjectHistory{
 			{Project: x.project, Deployments: []fsm.Deployment{{Number: 7, At: alertTimeMinus(x.deployment)}}},
 		}}
-		sv := fsm.Service{Spec: fsm.Spec{Project: x.project},
+		sv := fsm.Service{Spec: appspec.Spec{Project: x.project},
 			Revisions: []fsm.Revision{{Number: 3, At: alertTimeMinus(x.revision)}}}
 		now := alertTime.UnixMilli()
 		if got := changeBefore(v, sv, alertTime, now).describe(now); got != x.want {
@@ -88,7 +89,7 @@ func TestAlertNamesADeploymentOfTheLastHour(t *testing.T) {
 
 func TestMeasuredProblemsAndNotes(t *testing.T) {
 	v := &fsm.State{Services: []fsm.Service{
-		{Name: "idle"}, {Name: "web", Spec: fsm.Spec{Alert: fsm.AlertRules{P95: "2s"}}},
+		{Name: "idle"}, {Name: "web", Spec: appspec.Spec{Alert: appspec.AlertRules{P95: "2s"}}},
 	}}
 	n2 := measuredWeb(20, 20, 0, 25*time.Minute)
 	n2.Warnings = []api.ResourceWarning{
@@ -130,7 +131,7 @@ func TestHangingServiceIsFailing(t *testing.T) {
 	}
 	for name, x := range map[string]struct {
 		n1, n2 api.Measurements
-		errors fsm.Percent
+		errors appspec.Percent
 		want   bool
 	}{
 		"nodes add up":        {hanging(5), hanging(5), "", true},
@@ -139,7 +140,7 @@ func TestHangingServiceIsFailing(t *testing.T) {
 		"a success elsewhere": {hanging(20), measuredWeb(1, 0, 0, 0), "", false},
 		"off":                 {hanging(20), hanging(20), "off", false},
 	} {
-		sv := fsm.Service{Name: "web", Spec: fsm.Spec{Alert: fsm.AlertRules{Errors: x.errors}}}
+		sv := fsm.Service{Name: "web", Spec: appspec.Spec{Alert: appspec.AlertRules{Errors: x.errors}}}
 		nodes := map[string]api.Measurements{"n1": x.n1, "n2": x.n2}
 		if failing, _ := requestAlerts(&fsm.State{}, sv, nodes, alertTime.UnixMilli()); (failing != nil) != x.want {
 			t.Errorf("%s: failing = %+v, want %t", name, failing, x.want)
@@ -149,7 +150,7 @@ func TestHangingServiceIsFailing(t *testing.T) {
 
 func TestProblemNamesTheDeploymentThatFails(t *testing.T) {
 	const minute = time.Minute
-	web := fsm.Service{Name: "web", Spec: fsm.Spec{Project: "shop"}, Revisions: []fsm.Revision{
+	web := fsm.Service{Name: "web", Spec: appspec.Spec{Project: "shop"}, Revisions: []fsm.Revision{
 		{Number: 2, At: alertTimeMinus(2 * minute), Ended: alertTimeMinus(minute), Outcome: fsm.Good},
 	}}
 	history := fsm.ProjectHistory{Project: "shop", Deployments: []fsm.Deployment{
@@ -229,7 +230,7 @@ func TestRequestsOfReplacedContainersRaiseNoAlert(t *testing.T) {
 		"same containers":    {revisions{revision(1, time.Minute, fsm.Good)}, time.Hour, since(0, 0), true},
 		"replaced long ago":  {revisions{revision(2, 10*time.Minute, fsm.Good), scaling}, time.Hour, since(0, 0), true},
 	} {
-		web := fsm.Service{Name: "web", Spec: fsm.Spec{Alert: fsm.AlertRules{P95: "2s"}}}
+		web := fsm.Service{Name: "web", Spec: appspec.Spec{Alert: appspec.AlertRules{P95: "2s"}}}
 		web.Revisions = append(revisions{revision(1, 2*time.Hour, fsm.Good)}, x.revisions...)
 		v := &fsm.State{Services: []fsm.Service{web}}
 

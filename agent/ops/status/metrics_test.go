@@ -10,13 +10,14 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/fixture"
 )
 
 func TestStatusMetrics(t *testing.T) {
 	v := fixture.StateWithBackup(fsm.BackupRecord{Key: "a", Standby: fsm.StandbyCopy{ID: 1, Node: "n2", At: 1000}})
 	v.BackupRepository = &fsm.BackupRepository{} // it has no backup yet, which is not an age of 0
-	v.Services = append(v.Services, fsm.Service{Name: "migrate", Spec: fsm.Spec{RunOnce: true}})
+	v.Services = append(v.Services, fsm.Service{Name: "migrate", Spec: appspec.Spec{RunOnce: true}})
 	status := api.Status{
 		Services: []api.ServiceStatus{{Name: "db", Healthy: 1, Desired: 2}, {Name: "migrate", Desired: 1}},
 		Impaired: []api.Impairment{{What: "node", Subject: "n2"}, {What: "disk"}, {What: "disk", Node: "n1"},

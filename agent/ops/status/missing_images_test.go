@@ -4,10 +4,11 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestPrunedImageImpairsOnlyAMigrationThatHasYetToRun(t *testing.T) {
-	spec := fsm.Spec{Name: "migrate", RunOnce: true}
+	spec := appspec.Spec{Name: "migrate", RunOnce: true}
 	revision := fsm.Revision{Number: 1, Build: 1, Spec: spec, Fingerprint: "1:a"}
 	v := &fsm.State{
 		Level: fsm.NewestLevel, Nodes: []fsm.Node{{ID: "n1", Status: fsm.NodeAlive}},

@@ -9,6 +9,7 @@ import (
 	"orch/agent/runner/engine"
 	"orch/agent/storage"
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/fixture"
 )
 
@@ -16,7 +17,7 @@ func TestObservedProblemsHaveDistinctKeys(t *testing.T) {
 	v := fixture.StateWithBackup(fsm.BackupRecord{Key: "a", CopyFailure: fsm.BackupFailure{Count: 3, Reason: "no space"}})
 	v.Nodes = append(v.Nodes, fsm.Node{ID: "n2", Status: fsm.NodeDead}, fsm.Node{ID: "n3", Status: fsm.NodeAlive}, fsm.Node{ID: "n4", Status: fsm.NodeLeft})
 	v.Services[0].Decision.Desired = 1
-	v.Services = append(v.Services, fsm.Service{Name: "stopped", Stopped: true, Spec: fsm.Spec{Private: true}, Decision: fsm.Decision{Desired: 1}})
+	v.Services = append(v.Services, fsm.Service{Name: "stopped", Stopped: true, Spec: appspec.Spec{Private: true}, Decision: fsm.Decision{Desired: 1}})
 	v.Volumes[1].Missing, v.Volumes[2].Missing = true, true
 	v.Notifications.Targets = []fsm.NotifyTarget{{Name: "chat"}, {Name: "ops", Failure: fsm.DeliveryFailure{Count: 2}}}
 	seen := observeProblems(v, map[string]api.NodeProblems{

@@ -9,6 +9,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/ops/notify"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func reasonsOf(impaired []api.Impairment) (reasons []string) {
@@ -42,7 +43,7 @@ func withFault(nodes map[string]api.Measurements, fault api.NodeFault) map[strin
 }
 
 func TestImpairedNodeSuspendsTheAdviceToScale(t *testing.T) {
-	v := scaledWeb(fsm.Scale{Min: 3, Max: 3})
+	v := scaledWeb(appspec.Scale{Min: 3, Max: 3})
 	forwarding := withFault(queueingFor(time.Minute), api.NodeFault{Kind: api.FaultForwarding})
 
 	if got := overloadNotes(v, forwarding, 0); len(got) > 0 {
@@ -74,7 +75,7 @@ func TestImpairedNodeSuspendsTheAdviceToScale(t *testing.T) {
 }
 
 func TestFaultIsNotifiedOnceItHasLasted(t *testing.T) {
-	v := scaledWeb(fsm.Scale{})
+	v := scaledWeb(appspec.Scale{})
 
 	for kind, key := range map[api.FaultKind]string{api.FaultEngine: "engine@n1", api.FaultForwarding: "network@n1"} {
 		for lasted, want := range map[time.Duration]bool{20 * time.Second: false, reportFaultAfter: true} {

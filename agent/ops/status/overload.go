@@ -10,6 +10,7 @@ import (
 	"orch/agent/api/plan"
 	"orch/agent/ops/notify"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // overloadedAfter is how long requests must keep waiting before it is reported. Autoscaling ends a shorter overload.
@@ -86,7 +87,7 @@ func clientsAdvice(sv fsm.Service) string {
 }
 
 // waitingCauses names the possible reasons for which the requests of a service wait.
-func waitingCauses(spec fsm.Spec) string {
+func waitingCauses(spec appspec.Spec) string {
 	if spec.MaxInFlight == 0 {
 		return "it may wait for a slow dependency, or get too many requests"
 	}
@@ -120,7 +121,7 @@ func overloadSymptom(sv fsm.Service, nodes map[string]api.Measurements, now int6
 		return "", false
 	}
 
-	if sv.Spec.Protocol == fsm.TCP {
+	if sv.Spec.Protocol == appspec.TCP {
 		return fmt.Sprintf("it has more open connections than workers (%d)", workers), true
 	}
 	return fmt.Sprintf("it has more requests than workers (%d)", workers), true
@@ -179,7 +180,7 @@ const (
 )
 
 // adviseHigherMax names only the keys to change, so that the others stay.
-func adviseHigherMax(v *fsm.State, spec fsm.Spec) string {
+func adviseHigherMax(v *fsm.State, spec appspec.Spec) string {
 	scale := spec.Scale
 	mayBeFixedOnPurpose := scale.Min == scale.Max && (len(spec.Volumes) > 0 || v.StopsFirst(spec))
 	if mayBeFixedOnPurpose || scale.Max >= highestScaleMax {

@@ -10,11 +10,12 @@ import (
 	"orch/agent/api/stats"
 	"orch/agent/ops/notify"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // scaledWeb returns a state in which three containers of web serve.
-func scaledWeb(scale fsm.Scale) *fsm.State {
-	web := fsm.Service{Name: "web", Spec: fsm.Spec{Scale: scale}, Decision: fsm.Decision{Desired: 3}}
+func scaledWeb(scale appspec.Scale) *fsm.State {
+	web := fsm.Service{Name: "web", Spec: appspec.Spec{Scale: scale}, Decision: fsm.Decision{Desired: 3}}
 	v := &fsm.State{
 		Level: fsm.NewestLevel, Nodes: []fsm.Node{{ID: "n1", Status: fsm.NodeAlive}}, Services: []fsm.Service{web},
 	}
@@ -31,20 +32,20 @@ func queueingFor(d time.Duration) map[string]api.Measurements {
 }
 
 func TestOverloadNamesItsCauseAndTheLineToWrite(t *testing.T) {
-	byHand := scaledWeb(fsm.Scale{Min: 1, Max: 3})
+	byHand := scaledWeb(appspec.Scale{Min: 1, Max: 3})
 	byHand.Services[0].Manual = 3
-	stopsFirst := scaledWeb(fsm.Scale{Min: 3, Max: 3})
-	stopsFirst.Services[0].Spec.Rollout.Order = fsm.StopFirst
-	starting := scaledWeb(fsm.Scale{Min: 1, Max: 3})
+	stopsFirst := scaledWeb(appspec.Scale{Min: 3, Max: 3})
+	stopsFirst.Services[0].Spec.Rollout.Order = appspec.StopFirst
+	starting := scaledWeb(appspec.Scale{Min: 1, Max: 3})
 	starting.Containers[2].Status = false
 
 	for cause, x := range map[string]struct {
 		state  *fsm.State
 		advice string
 	}{
-		"scale.max of 3":   {scaledWeb(fsm.Scale{Min: 2, Max: 3, InFlight: 4}), "write 'max: 6' in"},
-		"fixed at 3":       {scaledWeb(fsm.Scale{Min: 3, Max: 3}), "'max: 6' and 'workers: W'"},
-		"asks for no more": {scaledWeb(fsm.Scale{Min: 2, Max: 9, CPU: 50}), "write 'workers: W'"},
+		"scale.max of 3":   {scaledWeb(appspec.Scale{Min: 2, Max: 3, InFlight: 4}), "write 'max: 6' in"},
+		"fixed at 3":       {scaledWeb(appspec.Scale{Min: 3, Max: 3}), "'max: 6' and 'workers: W'"},
+		"asks for no more": {scaledWeb(appspec.Scale{Min: 2, Max: 9, CPU: 50}), "write 'workers: W'"},
 		"is fixed":         {stopsFirst, "more workers"},
 		"by hand":          {byHand, "orchctl scale web auto"},
 		"only 2 of its 3":  {starting, "orchctl ps web"},
@@ -66,7 +67,7 @@ func TestMoreRequestsThanWorkersIsAnOverloadIfItLasts(t *testing.T) {
 		seconds  int64
 		want     int
 	}{{13, 30, 1}, {12, 30, 0}, {500, 10, 0}} {
-		v := scaledWeb(fsm.Scale{Min: 2, Max: 3, Workers: 4})
+		v := scaledWeb(appspec.Scale{Min: 2, Max: 3, Workers: 4})
 		for second := 100 - x.seconds; second < 100; second++ {
 			v.Services[0].Buckets = append(v.Services[0].Buckets, fsm.Bucket{Second: second, Busy: x.requests * 1000})
 		}
@@ -84,7 +85,7 @@ func givingUp() map[string]api.Measurements {
 }
 
 func TestWaitingRequestsNameBothCausesAndTheLimitToWrite(t *testing.T) {
-	withWorkers := fsm.Scale{Min: 2, Max: 3, Workers: 4}
+	withWorkers := appspec.Scale{Min: 2, Max: 3, Workers: 4}
 	limited := scaledWeb(withWorkers)
 	limited.Services[0].Spec.MaxInFlight = 5
 	upgrading := scaledWeb(withWorkers)
@@ -94,10 +95,11 @@ func TestWaitingRequestsNameBothCausesAndTheLimitToWrite(t *testing.T) {
 		state *fsm.State
 		want  string
 	}{
-		"workers":    {scaledWeb(withWorkers), "for too many requests, write 'max_in_flight: 8'"},
-		"no workers": {scaledWeb(fsm.Scale{Min: 2, Max: 3}), "where N is twice the requests that a container serves"},
-		"limited":    {limited, "have the wrong max_in_flight (5)"},
-		"upgrading":  {upgrading, "run 'orchctl upgrade --finish', then write 'max_in_flight: 8'"},
+		"workers": {scaledWeb(withWorkers), "for too many requests, write 'max_in_flight: 8'"},
+		"no workers": {scaledWeb(appspec.Scale{Min: 2, Max: 3}),
+			"where N is twice the requests that a container serves"},
+		"limited":   {limited, "have the wrong max_in_flight (5)"},
+		"upgrading": {upgrading, "run 'orchctl upgrade --finish', then write 'max_in_flight: 8'"},
 	} {
 		problems := slices.Concat(measuredProblems(x.state, givingUp(), alertTime.UnixMilli()),
 			overloadProblems(x.state, queueingFor(time.Minute), 0))
@@ -121,7 +123,7 @@ func TestWaitingRequestsNameBothCausesAndTheLimitToWrite(t *testing.T) {
 
 func TestWaitingRequestsNameTheCommandThatShowsTheirSenders(t *testing.T) {
 	for _, isPublic := range []bool{true, false} {
-		v := scaledWeb(fsm.Scale{Min: 2, Max: 3})
+		v := scaledWeb(appspec.Scale{Min: 2, Max: 3})
 		v.Services[0].Spec.Private = !isPublic
 
 		problems := slices.Concat(measuredProblems(v, givingUp(), alertTime.UnixMilli()),
@@ -146,7 +148,7 @@ func TestTimeoutsGetTheAdviceForAnOverload(t *testing.T) {
 	outcomes.TimedOut = 40
 	m.Outcomes["web"] = outcomes
 
-	v := scaledWeb(fsm.Scale{Min: 2, Max: 3, Workers: 4})
+	v := scaledWeb(appspec.Scale{Min: 2, Max: 3, Workers: 4})
 	problems := measuredProblems(v, map[string]api.Measurements{"n1": m}, alertTime.UnixMilli())
 
 	if len(problems) != 1 || !strings.Contains(problems[0].Advice, "write 'max_in_flight: 8'") {
@@ -155,9 +157,9 @@ func TestTimeoutsGetTheAdviceForAnOverload(t *testing.T) {
 }
 
 func TestLimitIsNotAdvisedWhereItCannotHelp(t *testing.T) {
-	scale := fsm.Scale{Min: 2, Max: 3, Workers: 4}
+	scale := appspec.Scale{Min: 2, Max: 3, Workers: 4}
 	tcp := scaledWeb(scale)
-	tcp.Services[0].Spec.Protocol = fsm.TCP
+	tcp.Services[0].Spec.Protocol = appspec.TCP
 	down := scaledWeb(scale)
 	down.Containers = nil
 	alertFor := func(containers outcomesByNumber) []notify.Problem {

@@ -6,6 +6,7 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // changingService is a state with one service, whose only container has just started.
@@ -17,8 +18,8 @@ type changingService struct {
 
 func newChangingService() changingService {
 	const now = 1e12
-	spec := fsm.Spec{Name: "web", Image: "web:1", Project: "shop",
-		Volumes: []fsm.Volume{{Name: "data", Target: "/data", Scope: fsm.ScopeCluster}}}.WithDefaults()
+	spec := appspec.Spec{Name: "web", Image: "web:1", Project: "shop",
+		Volumes: []appspec.Volume{{Name: "data", Target: "/data", Scope: appspec.ScopeCluster}}}.WithDefaults()
 	v := &fsm.State{
 		Level: fsm.NewestLevel, Stamp: now,
 		Nodes:   []fsm.Node{{ID: "n1", Status: fsm.NodeAlive}},

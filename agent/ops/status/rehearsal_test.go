@@ -4,10 +4,11 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestBrokenRehearsalIsNoProblemOfTheCluster(t *testing.T) {
-	spec := fsm.Spec{Name: "shop-r-db", Project: "shop-r", Private: true}.WithDefaults()
+	spec := appspec.Spec{Name: "shop-r-db", Project: "shop-r", Private: true}.WithDefaults()
 	sv := fsm.Service{Name: spec.Name, Spec: spec, Decision: fsm.Decision{Desired: 1},
 		Revisions: []fsm.Revision{{Number: 1, Spec: spec}}}
 	for _, preview := range []fsm.Preview{{}, {Parent: "shop", Name: "r", Rehearsal: true}} {

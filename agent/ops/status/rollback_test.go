@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestUnfinishedRollbackIsTheOnlyImpairmentAndIsNotifiedLate(t *testing.T) {
@@ -13,8 +14,8 @@ func TestUnfinishedRollbackIsTheOnlyImpairmentAndIsNotifiedLate(t *testing.T) {
 		Deployments: []fsm.Deployment{{Number: 3, At: 1000, Outcome: fsm.Rolling, To: 1, Undo: 2}},
 		Rollback:    fsm.DataRollback{Phase: fsm.RollbackRestoring},
 	}}}
-	web := fsm.Spec{Name: "web", DependsOn: map[string]string{"db": fsm.ConditionHealthy}}
-	for _, spec := range []fsm.Spec{{Name: "db"}, web} {
+	web := appspec.Spec{Name: "web", DependsOn: map[string]string{"db": appspec.ConditionHealthy}}
+	for _, spec := range []appspec.Spec{{Name: "db"}, web} {
 		spec.Project, spec.Private = "shop", true
 		v.Services = append(v.Services, fsm.Service{Name: spec.Name, Spec: spec.WithDefaults(), Stopped: true,
 			Decision: fsm.Decision{Desired: 1}, Revisions: []fsm.Revision{{Number: 1, Spec: spec.WithDefaults()}}})

@@ -7,6 +7,7 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestServiceWithoutHealthyContainerIsImpaired(t *testing.T) {
@@ -27,7 +28,7 @@ func TestServiceWithoutHealthyContainerIsImpaired(t *testing.T) {
 		"long run": {edit: func(_ *fsm.State, sv *fsm.Service, r *fsm.Container) { sv.Spec.RunOnce, r.Began = true, longAgo }},
 		"completed": {edit: func(v *fsm.State, sv *fsm.Service, _ *fsm.Container) {
 			noRows(v)
-			sv.Spec.Restart, sv.Finished, sv.Revisions[0].At = fsm.RestartOnFailure, []fsm.FinishedContainer{{Build: 1, Number: 1}}, longAgo
+			sv.Spec.Restart, sv.Finished, sv.Revisions[0].At = appspec.RestartOnFailure, []fsm.FinishedContainer{{Build: 1, Number: 1}}, longAgo
 		}},
 		"crashing":      {func(_ *fsm.State, _ *fsm.Service, r *fsm.Container) { r.Failures, r.Reason = 1, "exit code 3" }, "exit code 3"},
 		"never healthy": {func(_ *fsm.State, _ *fsm.Service, r *fsm.Container) { r.Began, r.Reason = longAgo, "refused" }, "refused"},
@@ -40,7 +41,7 @@ func TestServiceWithoutHealthyContainerIsImpaired(t *testing.T) {
 			sv.Revisions[0].Outcome, sv.Revisions[0].Reason = fsm.Failed, "the before command failed"
 		}, "the before command failed"},
 	} {
-		spec := fsm.Spec{Name: "web", Image: "web:1"}.WithDefaults()
+		spec := appspec.Spec{Name: "web", Image: "web:1"}.WithDefaults()
 		v := &fsm.State{Level: fsm.NewestLevel, Nodes: []fsm.Node{{ID: "n1", Status: fsm.NodeAlive}},
 			Services: []fsm.Service{{Name: "web", Spec: spec, Decision: fsm.Decision{Desired: 1},
 				Revisions: []fsm.Revision{{Number: 1, Build: 1, Spec: spec, At: now, Outcome: fsm.Rolling}}}},
@@ -67,10 +68,10 @@ func TestServiceWithoutHealthyContainerIsImpaired(t *testing.T) {
 
 func TestBrokenPreviewIsNoProblemOfTheCluster(t *testing.T) {
 	for parent, want := range map[string]int{"shop": 0, "": 3} {
-		spec := fsm.Spec{Name: "shop-a-web", Project: "shop-a", Hosts: []string{"a-shop.example"}}.WithDefaults()
+		spec := appspec.Spec{Name: "shop-a-web", Project: "shop-a", Hosts: []string{"a-shop.example"}}.WithDefaults()
 		v := &fsm.State{Level: fsm.NewestLevel, ACME: fsm.ACME{Directory: "https://acme.example"},
 			Projects:     []fsm.Project{{Name: "shop-a", Isolated: true, Preview: fsm.Preview{Parent: parent}}},
-			Separated:    []fsm.SeparatedProject{{Project: "shop-a", Names: fsm.Separated{Volumes: map[string]string{"data": "shop-a-data"}}}},
+			Separated:    []fsm.SeparatedProject{{Project: "shop-a", Names: appspec.Separated{Volumes: map[string]string{"data": "shop-a-data"}}}},
 			Services:     []fsm.Service{{Name: spec.Name, Spec: spec, Decision: fsm.Decision{Desired: 1}, Revisions: []fsm.Revision{{Number: 1, Spec: spec}}}},
 			Volumes:      []fsm.VolumeRecord{{Key: "shop-a-data", Missing: true}},
 			Certificates: []fsm.Certificate{{Names: spec.Hosts, Reason: "rate limited"}}}

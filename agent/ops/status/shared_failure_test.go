@@ -9,13 +9,14 @@ import (
 	"orch/agent/api/stats"
 	"orch/agent/ops/notify"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // projectOf returns a project whose services each have one healthy container. The names must be sorted.
 func projectOf(names ...string) *fsm.State {
 	v := &fsm.State{Level: fsm.NewestLevel, Nodes: []fsm.Node{{ID: "n1", Status: fsm.NodeAlive}}}
 	for _, name := range names {
-		spec := fsm.Spec{Name: name, Project: "shop", Private: true}.WithDefaults()
+		spec := appspec.Spec{Name: name, Project: "shop", Private: true}.WithDefaults()
 		v.Services = append(v.Services, fsm.Service{Name: name, Spec: spec, Decision: fsm.Decision{Desired: 1},
 			Revisions: []fsm.Revision{{Number: 1, Build: 1, Spec: spec, Outcome: fsm.Good}}})
 		v.Containers = append(v.Containers, fsm.Container{Service: name, Number: 1, Node: "n1", Build: 1,
@@ -102,7 +103,7 @@ func TestSharedFailureNamesItsCauseAndEffect(t *testing.T) {
 	v.Containers[1].Status = false
 	wantReason("db, which they may need, is down")
 
-	v.Services[2].Spec.Ready = &fsm.Probe{Path: "/ready"}
+	v.Services[2].Spec.Ready = &appspec.Probe{Path: "/ready"}
 	v.Services[2].Revisions[0].Spec = v.Services[2].Spec
 	wantReason("get no traffic")
 }

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func must(t testing.TB, err error) {
@@ -200,7 +201,7 @@ func TestStoresFollowTheRevisions(t *testing.T) {
 			must(t, stores[0].Put(Digest(archive), bytes.NewReader(archive)))
 		}
 		empty, state := view.Load(), *view.Load()
-		state.Services = []fsm.Service{{Revisions: []fsm.Revision{{Spec: fsm.Spec{Bundles: []fsm.Bundle{{Digest: Digest(old)}}}}, {}}}}
+		state.Services = []fsm.Service{{Revisions: []fsm.Revision{{Spec: appspec.Spec{Bundles: []appspec.Bundle{{Digest: Digest(old)}}}}, {}}}}
 		view.Store(&state)
 		for _, s := range stores {
 			go s.Run(t.Context())

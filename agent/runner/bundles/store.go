@@ -22,6 +22,7 @@ import (
 
 	"orch/agent/lib/disk"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const (
@@ -74,7 +75,7 @@ func NewStore(cfg Config) *Store {
 func (s *Store) path(digest string) string { return filepath.Join(s.cfg.Dir, digest) }
 
 func checkDigest(digest string) error {
-	if !fsm.IsBundleDigest(digest) {
+	if !appspec.IsBundleDigest(digest) {
 		return fmt.Errorf("%w: digest %.80q: expected sha256: and 64 hexadecimal digits", ErrInvalid, digest)
 	}
 	return nil

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -45,7 +45,7 @@ func TestEngineWithoutCPUQuota(t *testing.T) {
 		t.Errorf("Run with a chosen limit = %v, want an error that names resources.cpus", err)
 	}
 
-	s.NanoCPUs = int64(fsm.Spec{}.WithDefaults().Resources.CPUs * 1e9)
+	s.NanoCPUs = int64(appspec.Spec{}.WithDefaults().Resources.CPUs * 1e9)
 	c := b.run(t, s)
 	waitForHello(t, s.addr(), s.Name)
 	if got := dockerCLI(t, "inspect", "-f", "{{.HostConfig.Memory}} {{.HostConfig.PidsLimit}}", c.ID); got != "67108864 64" {

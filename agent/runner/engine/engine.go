@@ -5,7 +5,7 @@ import (
 	"io/fs"
 	"time"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Errors returned by engines. Check for them with errors.Is.
@@ -86,7 +86,7 @@ type Spec struct {
 }
 
 // Ulimit is a per-process resource limit. -1 means unlimited.
-type Ulimit = fsm.Ulimit
+type Ulimit = appspec.Ulimit
 
 // OwnedFile is the source of a mount that is assigned to the container's user, with the given mode.
 type OwnedFile struct {

@@ -14,6 +14,7 @@ import (
 	"orch/agent/runner"
 	"orch/agent/runner/engine"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Service runs users' commands in containers.
@@ -187,7 +188,7 @@ func stoppedRow(v *fsm.State, sv fsm.Service, number int, self string) (fsm.Cont
 		key := volume.Key(row.Number)
 		record, recorded := v.Volume(key)
 		switch {
-		case !recorded && volume.Scope != fsm.ScopeReplica:
+		case !recorded && volume.Scope != appspec.ScopeReplica:
 			withData = append(withData, v.DataLocations(key)...)
 		case record.Node == "":
 			return row, fmt.Errorf("%w: %s is on no node yet: start %s once, or see 'orchctl volume ls'",

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestOneOffOfAStoppedServiceRunsAtItsVolumes(t *testing.T) {
@@ -16,21 +17,22 @@ func TestOneOffOfAStoppedServiceRunsAtItsVolumes(t *testing.T) {
 		Directories: []fsm.VolumeDirectory{{Key: "cache", Node: "n2"}},
 	}
 	for name, tt := range map[string]struct {
-		volumes []fsm.Volume
+		volumes []appspec.Volume
 		number  int
 		node    string
 		err     error
 	}{
-		"no volume":         {node: "n1"},
-		"cluster volume":    {volumes: []fsm.Volume{{Name: "data"}}, node: "n2"},
-		"second replica":    {volumes: []fsm.Volume{{Name: "log", Scope: fsm.ScopeReplica}}, number: 2, node: "n2"},
-		"unknown replica":   {volumes: []fsm.Volume{{Name: "log", Scope: fsm.ScopeReplica}}, number: 3, err: fsm.ErrVolumeConflict},
-		"node volume":       {volumes: []fsm.Volume{{Name: "cache", Scope: fsm.ScopeNode}}, node: "n2"},
-		"never created":     {volumes: []fsm.Volume{{Name: "fresh"}}, err: fsm.ErrVolumeConflict},
-		"its node is down":  {volumes: []fsm.Volume{{Name: "lost"}}, err: fsm.ErrNodeDown},
-		"volumes are apart": {volumes: []fsm.Volume{{Name: "data"}, {Name: "log", Scope: fsm.ScopeReplica}}, err: fsm.ErrNodeDown},
+		"no volume":      {node: "n1"},
+		"cluster volume": {volumes: []appspec.Volume{{Name: "data"}}, node: "n2"},
+		"second replica": {volumes: []appspec.Volume{{Name: "log", Scope: appspec.ScopeReplica}}, number: 2,
+			node: "n2"},
+		"unknown replica":   {volumes: []appspec.Volume{{Name: "log", Scope: appspec.ScopeReplica}}, number: 3, err: fsm.ErrVolumeConflict},
+		"node volume":       {volumes: []appspec.Volume{{Name: "cache", Scope: appspec.ScopeNode}}, node: "n2"},
+		"never created":     {volumes: []appspec.Volume{{Name: "fresh"}}, err: fsm.ErrVolumeConflict},
+		"its node is down":  {volumes: []appspec.Volume{{Name: "lost"}}, err: fsm.ErrNodeDown},
+		"volumes are apart": {volumes: []appspec.Volume{{Name: "data"}, {Name: "log", Scope: appspec.ScopeReplica}}, err: fsm.ErrNodeDown},
 	} {
-		spec := fsm.Spec{Name: "db", Volumes: tt.volumes}
+		spec := appspec.Spec{Name: "db", Volumes: tt.volumes}
 		sv := fsm.Service{Name: "db", Spec: spec, Stopped: true, Revisions: []fsm.Revision{{Spec: spec, Build: 7}}}
 		row, err := stoppedRow(v, sv, tt.number, "n1")
 		if !errors.Is(err, tt.err) || row.Node != tt.node || row.Build != 7 {
@@ -40,22 +42,22 @@ func TestOneOffOfAStoppedServiceRunsAtItsVolumes(t *testing.T) {
 }
 
 func TestRevisionRunsOnlyOnTheVolumesOfItsRow(t *testing.T) {
-	data, docs := fsm.Volume{Name: "data"}, fsm.Volume{Name: "docs", ReadOnly: true}
-	perReplica := fsm.Volume{Name: "data", Scope: fsm.ScopeReplica}
+	data, docs := appspec.Volume{Name: "data"}, appspec.Volume{Name: "docs", ReadOnly: true}
+	perReplica := appspec.Volume{Name: "data", Scope: appspec.ScopeReplica}
 	v := &fsm.State{Volumes: []fsm.VolumeRecord{{Key: "data", Node: "n1"}}}
-	now := fsm.Spec{Volumes: []fsm.Volume{data, docs}}
+	now := appspec.Spec{Volumes: []appspec.Volume{data, docs}}
 	for name, tt := range map[string]struct {
-		earlier  fsm.Spec
+		earlier  appspec.Spec
 		revision uint64
 		err      error
 	}{
 		"same volumes":   {now, 1, nil},
-		"fewer volumes":  {fsm.Spec{}, 1, nil},
+		"fewer volumes":  {appspec.Spec{}, 1, nil},
 		"not kept":       {now, 9, fsm.ErrOutOfRange},
-		"other project":  {fsm.Spec{Project: "old"}, 1, fsm.ErrOutOfRange},
-		"other volume":   {fsm.Spec{Volumes: []fsm.Volume{{Name: "old"}}}, 1, fsm.ErrVolumeConflict},
-		"other scope":    {fsm.Spec{Volumes: []fsm.Volume{perReplica}}, 1, fsm.ErrVolumeConflict},
-		"another writer": {fsm.Spec{Volumes: []fsm.Volume{{Name: "docs"}}}, 1, fsm.ErrVolumeConflict},
+		"other project":  {appspec.Spec{Project: "old"}, 1, fsm.ErrOutOfRange},
+		"other volume":   {appspec.Spec{Volumes: []appspec.Volume{{Name: "old"}}}, 1, fsm.ErrVolumeConflict},
+		"other scope":    {appspec.Spec{Volumes: []appspec.Volume{perReplica}}, 1, fsm.ErrVolumeConflict},
+		"another writer": {appspec.Spec{Volumes: []appspec.Volume{{Name: "docs"}}}, 1, fsm.ErrVolumeConflict},
 	} {
 		sv := fsm.Service{Name: "db", Spec: now, Revisions: []fsm.Revision{
 			{Number: 1, Build: 5, Spec: tt.earlier, Outcome: fsm.Failed}, {Number: 2, Build: 7, Spec: now},

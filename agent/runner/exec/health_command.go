@@ -11,13 +11,14 @@ import (
 	"orch/agent/runner"
 	"orch/agent/runner/engine"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // healthCommandFunc runs the command of a health or readiness check in a container.
 type healthCommandFunc = func(context.Context, fsm.Container, []string) (control.ExecResult, error)
 
 // HealthCommandRunner returns the function that runs those commands on this node.
-func (e *Service) HealthCommandRunner(unseal func(fsm.Spec) (fsm.Spec, error)) healthCommandFunc {
+func (e *Service) HealthCommandRunner(unseal func(appspec.Spec) (appspec.Spec, error)) healthCommandFunc {
 	return withSecrets(e.runUnlessFrozen, e.Views.Store.View, unseal)
 }
 
@@ -55,7 +56,7 @@ func (e *Service) runHealthCommand(ctx context.Context, name string, command []s
 
 // withSecrets makes run fill in the secrets that a health command refers to. It hides the service's
 // secrets in the output, which becomes a reason in the state.
-func withSecrets(run healthCommandFunc, view func() *fsm.State, unseal func(fsm.Spec) (fsm.Spec, error)) healthCommandFunc {
+func withSecrets(run healthCommandFunc, view func() *fsm.State, unseal func(appspec.Spec) (appspec.Spec, error)) healthCommandFunc {
 	return func(ctx context.Context, row fsm.Container, command []string) (control.ExecResult, error) {
 		sv, ok := view().Service(row.Service)
 		if !ok {
@@ -76,7 +77,7 @@ func withSecrets(run healthCommandFunc, view func() *fsm.State, unseal func(fsm.
 
 // specOfCheck returns the spec that has the secrets of a command. A readiness check that stays in force
 // during a trial may need one that the newest revision has dropped.
-func specOfCheck(sv fsm.Service, row fsm.Container, command []string) fsm.Spec {
+func specOfCheck(sv fsm.Service, row fsm.Container, command []string) appspec.Spec {
 	for _, r := range slices.Backward(sv.Revisions) {
 		isOwner := r.Spec.Ready != nil && slices.Equal(r.Spec.Ready.Command, command)
 		if isOwner && sv.RevisionOf(row).AwaitsReadyTrial() {
@@ -87,7 +88,7 @@ func specOfCheck(sv fsm.Service, row fsm.Container, command []string) fsm.Spec {
 }
 
 // UnsealArguments returns a spec whose ExpandSecrets works.
-func UnsealArguments(spec fsm.Spec, unseal func(fsm.Spec) (fsm.Spec, error)) (fsm.Spec, error) {
+func UnsealArguments(spec appspec.Spec, unseal func(appspec.Spec) (appspec.Spec, error)) (appspec.Spec, error) {
 	if len(spec.SecretArgs) == 0 {
 		return spec, nil
 	}

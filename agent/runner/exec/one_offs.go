@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // OneOffCounter counts the starts and ends of one-off containers by volume name. The state does
@@ -14,7 +15,7 @@ type OneOffCounter struct {
 	counts map[string]uint64
 }
 
-func (o *OneOffCounter) count(spec fsm.Spec) {
+func (o *OneOffCounter) count(spec appspec.Spec) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.counts == nil {
@@ -27,7 +28,7 @@ func (o *OneOffCounter) count(spec fsm.Spec) {
 
 // Changes returns the number of starts and ends for the volume with that key.
 func (o *OneOffCounter) Changes(key string) uint64 {
-	name, _, _ := fsm.ParseVolumeKey(key)
+	name, _, _ := appspec.ParseVolumeKey(key)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.counts[name]
@@ -39,7 +40,7 @@ func (o *OneOffCounter) ForgetRemoved(v *fsm.State) {
 	defer o.mu.Unlock()
 	known := map[string]bool{}
 	for _, dir := range v.Directories {
-		name, _, _ := fsm.ParseVolumeKey(dir.Key)
+		name, _, _ := appspec.ParseVolumeKey(dir.Key)
 		known[name] = true
 	}
 	for i := range v.Services {

@@ -11,6 +11,7 @@ import (
 	"orch/agent/api/plan"
 	"orch/agent/storage/restic"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const oldCluster = "0a1b2c3d4e5f"
@@ -46,11 +47,11 @@ func (s *state) do(commands ...fsm.Command) {
 }
 
 // deploy adds a service whose volumes have data.
-func (s *state) deploy(spec fsm.Spec) {
+func (s *state) deploy(spec appspec.Spec) {
 	s.t.Helper()
 	s.do(fsm.PutService{Spec: spec, Shadowed: true})
 	for _, v := range spec.Volumes {
-		for number := 1; number <= spec.Scale.Max && v.Scope != fsm.ScopeNode; number++ {
+		for number := 1; number <= spec.Scale.Max && v.Scope != appspec.ScopeNode; number++ {
 			if record, _ := s.Volume(v.Key(number)); record.Node == "" {
 				s.do(fsm.ExpectVolume{Key: v.Key(number), Project: spec.Project}, fsm.ImportVolume{Key: v.Key(number), Node: s.Nodes[(number-1)%len(s.Nodes)].ID, Incoming: "test"})
 			}
@@ -58,12 +59,12 @@ func (s *state) deploy(spec fsm.Spec) {
 	}
 }
 
-func service(project, name string, volumes ...fsm.Volume) fsm.Spec {
-	return fsm.Spec{Project: project, Name: name, Image: "app", Private: true, Scale: fsm.Scale{Min: 1, Max: 1}, Volumes: volumes}.WithDefaults()
+func service(project, name string, volumes ...appspec.Volume) appspec.Spec {
+	return appspec.Spec{Project: project, Name: name, Image: "app", Private: true, Scale: appspec.Scale{Min: 1, Max: 1}, Volumes: volumes}.WithDefaults()
 }
 
-func volume(name string) fsm.Volume {
-	return fsm.Volume{Name: name, Target: "/" + name, Scope: fsm.ScopeCluster, Backup: &fsm.Backup{}}
+func volume(name string) appspec.Volume {
+	return appspec.Volume{Name: name, Target: "/" + name, Scope: appspec.ScopeCluster, Backup: &appspec.Backup{}}
 }
 
 // backup is one of the old cluster, made that many minutes before noon.

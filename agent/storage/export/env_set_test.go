@@ -5,12 +5,13 @@ import (
 
 	"orch/agent/cluster/pki"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The rollout of a stopped service never ends, which must cost neither it nor the others their variables.
 func TestSetVariablesReturnWithARestore(t *testing.T) {
 	old, command := newState(t, oldCluster, "n1"), fsm.SetEnv{Request: "r1", By: "alice"}
-	attachment := fsm.Attachment{Database: "shop", RestoreHint: "orchctl restore {time}"}
+	attachment := appspec.Attachment{Database: "shop", RestoreHint: "orchctl restore {time}"}
 	for _, name := range []string{"web", "worker"} {
 		old.do(fsm.PutService{Spec: service("shop", name)},
 			fsm.EndRollout{Service: name, Revision: 1, Outcome: fsm.Good})
@@ -20,7 +21,7 @@ func TestSetVariablesReturnWithARestore(t *testing.T) {
 		}
 		command.Services = append(command.Services,
 			fsm.ServiceEnv{Service: name, Base: 1, Values: map[string]string{"TOKEN": sealed},
-				Attachments: map[string]fsm.Attachment{"TOKEN": attachment}})
+				Attachments: map[string]appspec.Attachment{"TOKEN": attachment}})
 	}
 	old.do(fsm.StopService{Service: "worker", Stopped: true}, command,
 		fsm.EndRollout{Service: "web", Revision: 2, Outcome: fsm.Good})

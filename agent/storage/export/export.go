@@ -15,6 +15,7 @@ import (
 	"orch/agent/network/cloudflare"
 	"orch/agent/storage/restic"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The files and tags of snapshots. Like the keys below, they are stored in repositories and never change.
@@ -58,20 +59,20 @@ type export struct {
 
 type exportedProject struct {
 	fsm.Project
-	Separated  fsm.Separated      `json:"separated,omitzero"`
+	Separated  appspec.Separated  `json:"separated,omitzero"`
 	Deployment exportedDeployment `json:"deployment,omitzero"`
 }
 
 type exportedService struct {
-	Spec        fsm.Spec `json:"spec"`
-	Fingerprint string   `json:"fingerprint,omitempty"`
-	Digest      string   `json:"digest,omitempty"`
-	Manual      int      `json:"manual,omitempty"`
-	Stopped     bool     `json:"stopped,omitempty"`
+	Spec        appspec.Spec `json:"spec"`
+	Fingerprint string       `json:"fingerprint,omitempty"`
+	Digest      string       `json:"digest,omitempty"`
+	Manual      int          `json:"manual,omitempty"`
+	Stopped     bool         `json:"stopped,omitempty"`
 
 	LeftOut          statebackup.LeftOut   `json:"left_out,omitzero"`
 	RolledBackImages []fsm.RolledBackImage `json:"rolled_back_images,omitempty"`
-	Marks            fsm.SpecMarks         `json:"marks,omitzero"`
+	Marks            appspec.SpecMarks     `json:"marks,omitzero"`
 }
 
 // storedImage returns the key of the service's image, unless a registry has that.
@@ -206,7 +207,7 @@ func (e export) resealed(from, to []byte) (export, error) {
 		return sealed
 	}
 
-	resealSpec := func(spec fsm.Spec) fsm.Spec {
+	resealSpec := func(spec appspec.Spec) appspec.Spec {
 		spec, err := spec.MapSecrets(func(_, name, sealed string) (string, error) {
 			text, err := pki.OpenEnv(from, spec.Name, name, sealed)
 			if err != nil {
@@ -222,7 +223,7 @@ func (e export) resealed(from, to []byte) (export, error) {
 	e.KeptEnv = mapSlice(e.KeptEnv, func(k *fsm.KeptEnv) { k.Variables = resealSpec(k.Spec()).EnvSet })
 
 	e.Projects = mapSlice(e.Projects, func(p *exportedProject) { // these are sealed like those of a service
-		p.Settings.Previews.BasicAuth = resealSpec(fsm.Spec{Name: fsm.PreviewsPrefix + p.Name, BasicAuth: p.Settings.Previews.BasicAuth}).BasicAuth
+		p.Settings.Previews.BasicAuth = resealSpec(appspec.Spec{Name: appspec.PreviewsPrefix + p.Name, BasicAuth: p.Settings.Previews.BasicAuth}).BasicAuth
 	})
 
 	e.Certificates = mapSlice(e.Certificates, func(c *fsm.Certificate) {

@@ -16,6 +16,7 @@ import (
 	"orch/agent/cluster/pki"
 	"orch/agent/storage/restic"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 var update = flag.Bool("update", false, "write the fixture of an export, if it is missing")
@@ -29,7 +30,7 @@ func stateWithSecrets(t *testing.T) *state {
 		}
 		return sealed
 	}
-	sealSpec := func(spec fsm.Spec) fsm.Spec {
+	sealSpec := func(spec appspec.Spec) appspec.Spec {
 		spec, err := spec.MapSecrets(func(_, name, value string) (string, error) { return pki.SealEnv(oldKey, spec.Name, name, value) })
 		if err != nil {
 			t.Fatal(err)
@@ -38,7 +39,7 @@ func stateWithSecrets(t *testing.T) *state {
 	}
 	web := service("shop", "shop-web")
 	web.Private, web.Hosts, web.SecretEnv = false, []string{"shop.example"}, map[string]string{"TOKEN": "plain token"}
-	auth := sealSpec(fsm.Spec{Name: fsm.PreviewsPrefix + "shop", BasicAuth: map[string]string{"team": "plain hash"}}).BasicAuth
+	auth := sealSpec(appspec.Spec{Name: appspec.PreviewsPrefix + "shop", BasicAuth: map[string]string{"team": "plain hash"}}).BasicAuth
 	s := newState(t, oldCluster, "n1")
 	s.do(
 		fsm.PutProject{Name: "shop", Isolated: true, Settings: fsm.ProjectSettings{Previews: fsm.PreviewSettings{Domain: "previews.example", BasicAuth: auth}}},
@@ -165,7 +166,7 @@ func TestLosses(t *testing.T) {
 	s := stateWithSecrets(t)
 	plain := volume("plain")
 	plain.Backup = nil
-	s.deploy(service("a", "db", volume("data"), volume("new"), plain, fsm.Volume{Name: "cache", Target: "/c", Scope: fsm.ScopeNode}))
+	s.deploy(service("a", "db", volume("data"), volume("new"), plain, appspec.Volume{Name: "cache", Target: "/c", Scope: appspec.ScopeNode}))
 	s.Backups = []fsm.BackupRecord{{Key: "data", History: fsm.BackupHistory{Newest: fsm.StoredBackup{ID: "b", At: noon.UnixMilli()}}}}
 	losses := func() []api.Loss { return lossesOf(s.State, noon.Add(5*time.Minute).UnixMilli()) }
 	wantText(t, "losses", losses(), "the first export is not stored", "What:volume data Lost:the writes of the last 5m", "volume new Lost:all data: its first backup",

@@ -9,10 +9,11 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // apply adds a revision whose image has its name as its fingerprint, and gives it an outcome.
-func (s *state) apply(spec fsm.Spec, outcome fsm.Outcome) {
+func (s *state) apply(spec appspec.Spec, outcome fsm.Outcome) {
 	s.t.Helper()
 	s.do(fsm.PutService{Spec: spec, Fingerprint: "fingerprint:" + spec.Image})
 	if sv, _ := s.Service(spec.Name); outcome != fsm.Rolling {
@@ -20,16 +21,16 @@ func (s *state) apply(spec fsm.Spec, outcome fsm.Outcome) {
 	}
 }
 
-func migration(image string) fsm.Spec {
-	return fsm.Spec{Project: "shop", Name: "migrate", Image: image, RunOnce: true}.WithDefaults()
+func migration(image string) appspec.Spec {
+	return appspec.Spec{Project: "shop", Name: "migrate", Image: image, RunOnce: true}.WithDefaults()
 }
 
 // dependent has a bundle and a job that differ with the image.
-func dependent(name, image string) fsm.Spec {
+func dependent(name, image string) appspec.Spec {
 	spec := service("shop", name)
-	spec.Image, spec.DependsOn = image, map[string]string{"migrate": fsm.ConditionCompleted}
-	spec.Bundles = []fsm.Bundle{{Target: "/site", Digest: "bundle:" + image}}
-	spec.Jobs = map[string]fsm.Job{"report": {Schedule: "@daily", Command: []string{image}}}
+	spec.Image, spec.DependsOn = image, map[string]string{"migrate": appspec.ConditionCompleted}
+	spec.Bundles = []appspec.Bundle{{Target: "/site", Digest: "bundle:" + image}}
+	spec.Jobs = map[string]appspec.Job{"report": {Schedule: "@daily", Command: []string{image}}}
 	return spec
 }
 
@@ -137,7 +138,7 @@ func TestRestoreBringsBackWhatServed(t *testing.T) {
 
 func TestLastGoodRevisionFitsWhatHasChangedSince(t *testing.T) {
 	old := firstVersion(t)
-	public := func(spec fsm.Spec, hosts ...string) fsm.Spec {
+	public := func(spec appspec.Spec, hosts ...string) appspec.Spec {
 		spec.Private, spec.Hosts, spec.Routes = false, hosts, []string{"/"}
 		return spec
 	}

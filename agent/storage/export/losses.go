@@ -8,6 +8,7 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Losses implements api.ClusterRestorer.
@@ -61,7 +62,7 @@ func lossesOf(v *fsm.State, now int64) (losses []api.Loss) {
 
 	for _, s := range e.Services {
 		for _, volume := range s.Spec.Volumes {
-			if scope := cmp.Or(volume.Scope, v.ScopeOf(volume)); scope == "" || scope == fsm.ScopeNode {
+			if scope := cmp.Or(volume.Scope, v.ScopeOf(volume)); scope == "" || scope == appspec.ScopeNode {
 				add(s.Spec.Project, "volume "+volume.Name, "all data: it has a directory on each node")
 			}
 		}

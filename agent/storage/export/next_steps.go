@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"orch/agent/api"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // nextSteps returns what is left to do after a restore. addrs are those of the new nodes.
@@ -110,7 +110,7 @@ func (p *restorePlan) grants() (commands []string) {
 	for _, u := range p.Users {
 		scope := ""
 		for _, entry := range u.Projects.Projects() {
-			switch project, previews := strings.CutPrefix(entry, fsm.PreviewsPrefix); {
+			switch project, previews := strings.CutPrefix(entry, appspec.PreviewsPrefix); {
 			case !p.after.IsIsolated(project):
 			case previews:
 				scope += " --previews-of " + project

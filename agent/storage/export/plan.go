@@ -12,6 +12,7 @@ import (
 	"orch/agent/api/plan"
 	"orch/agent/storage/restic"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // restorePlan is what a cluster lacks of a source. Making it changes nothing: each command is tried on a
@@ -317,8 +318,8 @@ func (p *restorePlan) checkContent(s exportedService) {
 
 	for _, v := range s.Spec.Volumes {
 		switch recorded := slices.ContainsFunc(p.Volumes, func(other exportedVolume) bool { return other.name() == v.Name }); {
-		case recorded || v.Scope == fsm.ScopeCluster || v.Scope == fsm.ScopeReplica:
-		case v.Scope == fsm.ScopeNode || v.IfLost == fsm.IfLostBegin:
+		case recorded || v.Scope == appspec.ScopeCluster || v.Scope == appspec.ScopeReplica:
+		case v.Scope == appspec.ScopeNode || v.IfLost == appspec.IfLostBegin:
 			p.problem(s.Spec.Project, "volume %s has a directory on each node, and starts empty", v.Name)
 		default:
 			p.holdForUser(name, "volume %s had a directory on each node, and would start empty", v.Name)
@@ -396,7 +397,7 @@ func (p *restorePlan) planStarts() {
 }
 
 // holdForDependency holds a service if one of its dependencies stays stopped, and reports whether it did.
-func (p *restorePlan) holdForDependency(spec fsm.Spec) bool {
+func (p *restorePlan) holdForDependency(spec appspec.Spec) bool {
 	for _, name := range slices.Sorted(maps.Keys(spec.DependsOn)) {
 		h := p.holds[name]
 		if h != nil && h.pending {

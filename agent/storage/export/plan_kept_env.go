@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // planKeptEnv restores the variables of absent services, for the projects that return.
@@ -39,7 +40,7 @@ func (p *restorePlan) addKeptEnv(kept fsm.KeptEnv) error {
 	}
 	for _, name := range kept.Names() {
 		c := fsm.RestoreKeptEnv{Kept: kept, By: p.by}
-		c.Kept.Variables = map[string]fsm.SetVariable{name: kept.Variables[name]}
+		c.Kept.Variables = map[string]appspec.SetVariable{name: kept.Variables[name]}
 		if err := p.try(c); err != nil {
 			return err
 		}

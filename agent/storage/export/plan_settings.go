@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // planSettings adds what the cluster has not set itself. A rehearsal gets nothing that reaches out.
@@ -77,6 +78,6 @@ func (p *restorePlan) needsCertificate(c fsm.Certificate) bool {
 
 func (p *restorePlan) servesHost(c fsm.Certificate) bool {
 	return slices.ContainsFunc(p.Services, func(s exportedService) bool {
-		return slices.ContainsFunc(s.Spec.Hosts, func(host string) bool { return c.Covers(fsm.NormalHost(host)) })
+		return slices.ContainsFunc(s.Spec.Hosts, func(host string) bool { return c.Covers(appspec.NormalHost(host)) })
 	})
 }

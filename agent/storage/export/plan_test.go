@@ -9,6 +9,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/storage/restic"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // twoProjects have the same names in their files.
@@ -16,7 +17,7 @@ func twoProjects(t *testing.T) (*state, []restic.Snapshot) {
 	old := newState(t, oldCluster, "n1", "n2")
 	old.deploy(service("blog", "web", volume("store")))
 	shop := service("shop", "shop-web", volume("shop-store"))
-	shop.Separated = fsm.Separated{Services: map[string]string{"web": "shop-web"}, Volumes: map[string]string{"store": "shop-store"}}
+	shop.Separated = appspec.Separated{Services: map[string]string{"web": "shop-web"}, Volumes: map[string]string{"store": "shop-store"}}
 	old.do(fsm.PutProject{Name: "shop", Isolated: true})
 	old.deploy(shop)
 	return old, []restic.Snapshot{backup("store", 1), backup("shop-store", 2), backup("store", 61)}
@@ -52,7 +53,7 @@ func TestRestoreReplacesNothing(t *testing.T) {
 	renamed := service("blog", "blog-web")
 	renamed.Separated.Services = map[string]string{"web": "blog-web"}
 	for name, tt := range map[string]struct {
-		existing      fsm.Spec
+		existing      appspec.Spec
 		want, problem string
 	}{
 		"its own service":           {service("blog", "web", volume("store")), "web blog/store=test", "volume store"},
@@ -82,16 +83,18 @@ func TestRestoreReplacesNothing(t *testing.T) {
 func TestServicesWithoutTheirDataStayStopped(t *testing.T) {
 	dumped, replicated := volume("dumped"), volume("members")
 	dumped.Backup.Dump = []string{"dump"}
-	replicated.Scope, replicated.IfLost, replicated.Backup = fsm.ScopeReplica, fsm.IfLostBegin, &fsm.Backup{Dump: []string{"dump"}, RestoreHint: "load {id}"}
+	replicated.Scope, replicated.IfLost, replicated.Backup = appspec.ScopeReplica, appspec.IfLostBegin, &appspec.Backup{Dump: []string{"dump"}, RestoreHint: "load {id}"}
 	web, pinned, mounting := service("a", "web"), service("a", "pinned", volume("pinned")), service("a", "mounting")
-	web.DependsOn, pinned.Nodes = map[string]string{"db": fsm.ConditionStarted}, map[string]string{"disk": "ssd"}
-	mounting.Mounts = []fsm.Mount{{Source: "/srv/files", Target: "/files", Writable: true}}
+	web.DependsOn, pinned.Nodes = map[string]string{"db": appspec.ConditionStarted}, map[string]string{"disk": "ssd"}
+	mounting.Mounts = []appspec.Mount{{Source: "/srv/files", Target: "/files", Writable: true}}
 	old := newState(t, oldCluster, "n1")
-	for _, spec := range []fsm.Spec{
+	for _, spec := range []appspec.Spec{
 		web, service("a", "db", dumped), service("a", "patroni", replicated), service("a", "lost", volume("lost")), pinned, mounting,
-		service("a", "etcd", fsm.Volume{Name: "etcd", Target: "/d", Scope: fsm.ScopeReplica, IfLost: fsm.IfLostBegin}),
-		service("a", "cache", fsm.Volume{Name: "cache", Target: "/d", Scope: fsm.ScopeNode}), service("a", "off"),
-		service("a", "undumped", fsm.Volume{Name: "undumped", Target: "/d", Scope: fsm.ScopeReplica, IfLost: fsm.IfLostBegin, Backup: replicated.Backup}),
+		service("a", "etcd", appspec.Volume{Name: "etcd", Target: "/d", Scope: appspec.ScopeReplica,
+			IfLost: appspec.IfLostBegin}),
+		service("a", "cache", appspec.Volume{Name: "cache", Target: "/d", Scope: appspec.ScopeNode}),
+		service("a", "off"),
+		service("a", "undumped", appspec.Volume{Name: "undumped", Target: "/d", Scope: appspec.ScopeReplica, IfLost: appspec.IfLostBegin, Backup: replicated.Backup}),
 	} {
 		old.deploy(spec)
 	}
@@ -127,7 +130,7 @@ func TestServicesWithoutTheirDataStayStopped(t *testing.T) {
 
 func TestOneHintStandsForAllDumpsOfAService(t *testing.T) {
 	one, all := volume("one"), volume("all")
-	one.Backup.Dump, all.Backup = []string{"dump"}, &fsm.Backup{Dump: []string{"dump"}, RestoreHint: postgresHint}
+	one.Backup.Dump, all.Backup = []string{"dump"}, &appspec.Backup{Dump: []string{"dump"}, RestoreHint: postgresHint}
 	old, s := newState(t, oldCluster, "n1"), newState(t, "ffff0000", "x")
 	old.deploy(service("postgres", "db", one, all))
 	backups := []restic.Snapshot{backup("one", 1), backup("all", 1)}
@@ -165,7 +168,7 @@ func TestBackupsOfAnEarlierVolumeAreNotRestored(t *testing.T) {
 
 func TestReplicasWaitForEnoughNodes(t *testing.T) {
 	data := volume("data")
-	data.Scope = fsm.ScopeReplica
+	data.Scope = appspec.ScopeReplica
 	spec := service("a", "db", data)
 	spec.Scale.Min, spec.Scale.Max = 2, 2
 	old, s := newState(t, oldCluster, "n1", "n2"), newState(t, "ffff0000", "x")
@@ -181,7 +184,7 @@ func TestReplicasWaitForEnoughNodes(t *testing.T) {
 
 func TestRepeatedRestoreKeepsReplicasApart(t *testing.T) {
 	data := volume("data")
-	data.Scope = fsm.ScopeReplica
+	data.Scope = appspec.ScopeReplica
 	spec := service("a", "db", data)
 	spec.Scale.Min, spec.Scale.Max = 2, 2
 	old, s := newState(t, oldCluster, "n1", "n2"), newState(t, "ffff0000", "x", "y")

@@ -9,6 +9,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/storage/restic"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // assumedMemoryMiB is what a service without a memory limit counts as, when volumes are spread over the nodes.
@@ -82,7 +83,7 @@ func (p *restorePlan) addNewerVolumes() {
 	}
 }
 
-func (p *restorePlan) checkVolumeOwners(spec fsm.Spec) error {
+func (p *restorePlan) checkVolumeOwners(spec appspec.Spec) error {
 	for _, v := range spec.Volumes {
 		if p.isForeign(v.Name) {
 			return fmt.Errorf("another project of this cluster has a volume %s", v.Name)
@@ -317,7 +318,7 @@ func (p *restorePlan) chooseBackups(group []exportedVolume) (chosen []restic.Sna
 // maxSetback keeps a volume whose backups have failed or ended from taking the others back to its time.
 func (p *restorePlan) maxSetback(key string) time.Duration {
 	_, v, _ := p.after.BackupOwner(key)
-	return 2 * cmp.Or(v.Backup, &fsm.Backup{}).Interval()
+	return 2 * cmp.Or(v.Backup, &appspec.Backup{}).Interval()
 }
 
 // placeVolumes gives volumes to the node that fits and whose volumes' services need the least memory.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // builtInCommands has the command for each restore_hint that a release has given the replicated PostgreSQL.
@@ -22,7 +22,7 @@ type dumpHint struct {
 }
 
 // newDumpHint never advises the text of a spec, because its author may have fewer rights than the admin who reads it.
-func newDumpHint(owner fsm.Spec, text, backupID string) dumpHint {
+func newDumpHint(owner appspec.Spec, text, backupID string) dumpHint {
 	if text == "" {
 		return dumpHint{}
 	}
@@ -35,7 +35,7 @@ func newDumpHint(owner fsm.Spec, text, backupID string) dumpHint {
 }
 
 // hasBuiltInHint reports whether one of orch's commands loads all dumps of a service.
-func hasBuiltInHint(spec fsm.Spec) bool {
+func hasBuiltInHint(spec appspec.Spec) bool {
 	for _, v := range spec.Volumes {
 		if v.Backup != nil && newDumpHint(spec, v.Backup.RestoreHint, "").command != "" {
 			return true

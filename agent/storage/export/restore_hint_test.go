@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"orch/agent/api"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const postgresHint = "orchctl postgres recover --from {id}"
@@ -13,7 +13,7 @@ const postgresHint = "orchctl postgres recover --from {id}"
 func TestHintOfASpecIsQuotedAndNeverAdvised(t *testing.T) {
 	for _, hint := range []string{"orchctl down -p other --volumes", "orchctl postgres recover --at latest"} {
 		data, dump := volume("data"), backup("data", 1)
-		data.Backup = &fsm.Backup{Dump: []string{"dump"}, RestoreHint: hint}
+		data.Backup = &appspec.Backup{Dump: []string{"dump"}, RestoreHint: hint}
 		dump.Dump = true
 		old, s := newState(t, oldCluster, "n1"), newState(t, "ffff0000", "x")
 		old.deploy(service("a", "db", data))

@@ -11,6 +11,7 @@ import (
 	"orch/agent/api/plan"
 	"orch/agent/storage/restic"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // migratedCluster has the projects shop and blog. Deployment 2 of shop has brought a bad before command for web,
@@ -26,7 +27,7 @@ func newMigratedCluster(t *testing.T) *migratedCluster {
 	c.do(fsm.SetBackupRepository{Repository: repository})
 
 	web := service("shop", "web", volume("data"))
-	for _, spec := range []fsm.Spec{web, service("blog", "blog", volume("posts"))} {
+	for _, spec := range []appspec.Spec{web, service("blog", "blog", volume("posts"))} {
 		c.deploy(spec)
 		c.do(fsm.EndRollout{Service: spec.Name, Revision: 1, Outcome: fsm.Good})
 	}

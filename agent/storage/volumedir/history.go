@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 
 	"orch/agent/lib/disk"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // seedsDir describes the files that each replica's volume got from its image, which are not its data.
@@ -56,7 +56,7 @@ const maxSeedFiles = 10_000
 // directory files. It ignores all but the volumes of replicas.
 func (s Store) RecordSeed(path, files string) error {
 	key := filepath.Base(path)
-	if _, replica, ok := fsm.ParseVolumeKey(key); !ok || replica == 0 || path != s.Path(key) {
+	if _, replica, ok := appspec.ParseVolumeKey(key); !ok || replica == 0 || path != s.Path(key) {
 		return nil
 	}
 	seed, err := listFiles(files, maxSeedFiles)

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Reconcile makes the directory match the state: it deletes the volumes that are marked for
@@ -100,7 +101,7 @@ func (s Store) list(cluster string, known map[string]fsm.FoundDirectory) ([]fsm.
 			found = append(found, f)
 			continue
 		}
-		if _, _, ok := fsm.ParseVolumeKey(e.Name()); !ok || !dirExists(s.Path(e.Name())) {
+		if _, _, ok := appspec.ParseVolumeKey(e.Name()); !ok || !dirExists(s.Path(e.Name())) {
 			continue
 		}
 
@@ -139,7 +140,7 @@ func (s Store) Report(v *fsm.State) (report fsm.ReportVolumes, changed bool, err
 				return report, false, err
 			}
 		}
-		if r.Node == s.Node && r.Scope() == fsm.ScopeReplica && v.AtLevel() >= fsm.BackupLevel {
+		if r.Node == s.Node && r.Scope() == appspec.ScopeReplica && v.AtLevel() >= fsm.BackupLevel {
 			found[i].Written = !v.ReplicaHadData(f.Key) && s.HasData(f.Key)
 		}
 	}

@@ -8,13 +8,15 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func newBackupCluster(t *testing.T) *cluster {
 	c := newCluster(t)
 	c.apply(fsm.SetLevel{Level: fsm.BackupLevel, Seen: c.v.Applied})
 	spec := dbSpec
-	spec.Volumes = []fsm.Volume{{Name: "data", Target: "/data", Scope: fsm.ScopeCluster, Backup: &fsm.Backup{}}}
+	spec.Volumes = []appspec.Volume{{Name: "data", Target: "/data", Scope: appspec.ScopeCluster,
+		Backup: &appspec.Backup{}}}
 	c.apply(fsm.PutService{Spec: spec})
 	return c
 }

@@ -22,6 +22,7 @@ import (
 
 	"orch/agent/lib/disk"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Directories next to the volumes. No volume's name starts with a dot.
@@ -95,7 +96,7 @@ func (s Store) Room() (int64, error) {
 }
 
 // Prepare returns nil if a container of that spec and number may mount its volumes on this node.
-func (s Store) Prepare(v *fsm.State, spec fsm.Spec, number int) error {
+func (s Store) Prepare(v *fsm.State, spec appspec.Spec, number int) error {
 	for _, volume := range spec.Volumes {
 		key := volume.Key(number)
 		record, recorded := v.Volume(key)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // cluster is a real state with a store for each of two nodes, and a service db with volume data.
@@ -17,7 +18,7 @@ type cluster struct {
 	n1, n2 Store
 }
 
-var dbSpec = fsm.Spec{Name: "db", Image: "db", Volumes: []fsm.Volume{{Name: "data", Target: "/data", Scope: fsm.ScopeCluster}}}.WithDefaults()
+var dbSpec = appspec.Spec{Name: "db", Image: "db", Volumes: []appspec.Volume{{Name: "data", Target: "/data", Scope: appspec.ScopeCluster}}}.WithDefaults()
 
 // newCluster returns a cluster whose volume is ready on n1, with the content "first" and no
 // container.

@@ -11,6 +11,7 @@ import (
 
 	"orch/agent/lib/disk"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // expiry is how long a directory that was set aside is kept. It is the last part of the directory's
@@ -55,7 +56,7 @@ func (s Store) Sweep(v *fsm.State, now time.Time) error {
 		s.sweep(previousDir, func(e fs.DirEntry) bool { return isExpired(e.Name(), now) }),
 		s.sweep(incomingDir, func(e fs.DirEntry) bool { return !isStagingInUse(v, e.Name()) && isAbandoned(v, e, now) }),
 		s.sweep(seedsDir, func(e fs.DirEntry) bool {
-			_, _, isKey := fsm.ParseVolumeKey(e.Name())
+			_, _, isKey := appspec.ParseVolumeKey(e.Name())
 			return isKey && s.isRemoved(v, s.Path(e.Name()))
 		}),
 		s.sweep(bindLinksDir, func(e fs.DirEntry) bool {

@@ -12,6 +12,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // apply makes the changes, and then starts the services that had to be created stopped. It starts them
@@ -78,7 +79,7 @@ func (a *applier) leaderMayRollBack(err error) bool {
 
 // isolateProjects creates the projects that are to be isolated, and has the cluster check the specs again.
 // So far, it has checked them as those of an open project.
-func (a *applier) isolateProjects(specs []fsm.Spec) error {
+func (a *applier) isolateProjects(specs []appspec.Spec) error {
 	if len(a.projects.toIsolate) == 0 {
 		return nil
 	}
@@ -91,7 +92,7 @@ func (a *applier) isolateProjects(specs []fsm.Spec) error {
 }
 
 // applyPlans carries out the plans until one fails.
-func (a *applier) applyPlans(specs []fsm.Spec, plans []Result) error {
+func (a *applier) applyPlans(specs []appspec.Spec, plans []Result) error {
 	for _, i := range deletionsFirst(plans) {
 		if !plans[i].Idle() {
 			if err := a.applyPlan(specs, plans, i); err != nil {
@@ -108,7 +109,7 @@ func (a *applier) applyPlans(specs []fsm.Spec, plans []Result) error {
 }
 
 // applyPlan carries out the i-th plan, and records the result in it.
-func (a *applier) applyPlan(specs []fsm.Spec, plans []Result, i int) (err error) {
+func (a *applier) applyPlan(specs []appspec.Spec, plans []Result, i int) (err error) {
 	if err := a.confirmLocks(); err != nil {
 		return err
 	}
@@ -155,7 +156,7 @@ func (a *applier) applyPlan(specs []fsm.Spec, plans []Result, i int) (err error)
 
 // findsApplied reports whether the i-th spec has become the revision that p has planned. A restart that is sent
 // again after a lost response is refused as stale if the first attempt has succeeded.
-func (a *applier) findsApplied(specs []fsm.Spec, p Result, i int) bool {
+func (a *applier) findsApplied(specs []appspec.Spec, p Result, i int) bool {
 	ctx, cancel := a.requestContext()
 	defer cancel()
 
@@ -166,7 +167,7 @@ func (a *applier) findsApplied(specs []fsm.Spec, p Result, i int) bool {
 }
 
 // storeMarks applies the i-th spec although it is unchanged. That makes no revision.
-func (a *applier) storeMarks(specs []fsm.Spec, plans []Result, i int) error {
+func (a *applier) storeMarks(specs []appspec.Spec, plans []Result, i int) error {
 	ctx, cancel := a.requestContext()
 	defer cancel()
 
@@ -178,7 +179,7 @@ func (a *applier) storeMarks(specs []fsm.Spec, plans []Result, i int) error {
 }
 
 // uploadBundles uploads the archives that the specs refer to and the cluster lacks.
-func uploadBundles(ctx context.Context, c *api.Client, archives map[string][]byte, specs []fsm.Spec) error {
+func uploadBundles(ctx context.Context, c *api.Client, archives map[string][]byte, specs []appspec.Spec) error {
 	done := map[string]bool{}
 	for _, spec := range specs {
 		for _, b := range spec.Bundles {
@@ -216,7 +217,7 @@ func deletionsFirst(plans []Result) []int {
 // startsLate reports whether the i-th service of a file is new and must not start before a later
 // one has been applied. Its containers could otherwise get a port that the later one publishes, or
 // lack that one's aliases in /etc/hosts. Such a service is created stopped.
-func startsLate(specs []fsm.Spec, plans []Result, i int) bool {
+func startsLate(specs []appspec.Spec, plans []Result, i int) bool {
 	for later := i + 1; later < len(specs) && plans[i].Base == 0; later++ {
 		if !plans[later].Idle() && (len(specs[later].Aliases) > 0 || specs[later].PublishesContainerPort()) {
 			return true

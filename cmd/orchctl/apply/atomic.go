@@ -11,17 +11,18 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli/await"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const defaultAtomicWait = 30 * time.Minute
 
 // checkAtomic refuses --atomic unless one rollback could undo the whole apply.
-func (a *applier) checkAtomic(specs []fsm.Spec) error {
+func (a *applier) checkAtomic(specs []appspec.Spec) error {
 	if !a.atomic {
 		return nil
 	}
 	projects := projectsOf(specs)
-	if len(projects) != 1 || slices.ContainsFunc(specs, func(s fsm.Spec) bool { return s.Project == "" }) {
+	if len(projects) != 1 || slices.ContainsFunc(specs, func(s appspec.Spec) bool { return s.Project == "" }) {
 		return errors.New("--atomic rolls back one project, which all services must be in: set project, or pass -p")
 	}
 	ctx, cancel := a.requestContext()
@@ -36,7 +37,7 @@ func (a *applier) checkAtomic(specs []fsm.Spec) error {
 }
 
 // handleFailure rolls back with --atomic, and adds to the error what has stayed.
-func (a *applier) handleFailure(specs []fsm.Spec, plans []Result, err error) error {
+func (a *applier) handleFailure(specs []appspec.Spec, plans []Result, err error) error {
 	if err == nil {
 		return nil
 	}

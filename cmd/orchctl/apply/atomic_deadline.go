@@ -11,6 +11,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // outlookTimeout is short, because the user has pressed Ctrl-C, or a CI system is about to kill the process.
@@ -86,7 +87,7 @@ func (a *applier) clearDeadline(c change) error {
 }
 
 // explainEarlyEnd says what goes on and what does not, after Ctrl-C or the loss of the lock.
-func (a *applier) explainEarlyEnd(specs []fsm.Spec, plans []Result, err error) error {
+func (a *applier) explainEarlyEnd(specs []appspec.Spec, plans []Result, err error) error {
 	if a.lostLock(err) {
 		err = a.explainPartialApply(plans, context.Cause(a.ctx))
 	}

@@ -11,6 +11,7 @@ import (
 
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // interruptAt returns a function that runs orchctl, and presses Ctrl-C at its nth request for a path.
@@ -104,7 +105,8 @@ func TestAtomicFollowsARollbackThatTheLeaderHasBegun(t *testing.T) {
 
 func TestSuccessfulAtomicLeavesNoDeadline(t *testing.T) {
 	c := clitest.ServeRelease(t, "")
-	c.Commit(fsm.PutService{Spec: fsm.Spec{Name: "slow", Project: "shop", Image: "x", Private: true}.WithDefaults()})
+	c.Commit(fsm.PutService{Spec: appspec.Spec{Name: "slow", Project: "shop", Image: "x",
+		Private: true}.WithDefaults()})
 	result := c.RunInBackground("apply -f shop.yaml -y --atomic")
 	c.WaitForRevision("web", 2)
 	c.EndRollouts(fsm.Good, "worker", "web")

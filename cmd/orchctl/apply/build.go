@@ -14,6 +14,7 @@ import (
 	"orch/cmd/orchctl/apply/docker"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // draftPlans are the cluster's plans for the specs, once it has their images.
@@ -24,7 +25,7 @@ type draftPlans struct {
 
 // build gets the images of the specs into the cluster, unless this is a dry run. It asks for plans
 // first, so that whatever the cluster would refuse is found before anything is built.
-func (a *applier) build(file specFile, specs []fsm.Spec) (draftPlans, error) {
+func (a *applier) build(file specFile, specs []appspec.Spec) (draftPlans, error) {
 	builds, err := a.chooseBuilds(file.builds, specs)
 	if err != nil {
 		return draftPlans{}, err
@@ -67,10 +68,10 @@ func (builds imageBuilds) makes(image string) bool {
 
 // chooseBuilds decides which of a file's images are built. It sets the pull policy of the specs that
 // use one, so that no registry is asked for its name.
-func (a *applier) chooseBuilds(all []compose.Build, specs []fsm.Spec) (chosen imageBuilds, err error) {
+func (a *applier) chooseBuilds(all []compose.Build, specs []appspec.Spec) (chosen imageBuilds, err error) {
 	needed := map[string]bool{}
 	for _, b := range slices.Backward(all) {
-		user := slices.IndexFunc(specs, func(s fsm.Spec) bool { return buildMakes(b, s.Image) })
+		user := slices.IndexFunc(specs, func(s appspec.Spec) bool { return buildMakes(b, s.Image) })
 		switch {
 		case needed[b.Image] && b.NoSource != "":
 			return nil, fmt.Errorf("%s: %s", b.At, b.NoSource)
@@ -86,7 +87,7 @@ func (a *applier) chooseBuilds(all []compose.Build, specs []fsm.Spec) (chosen im
 
 		for i := range specs {
 			if buildMakes(b, specs[i].Image) {
-				specs[i].Pull = fsm.PullNever
+				specs[i].Pull = appspec.PullNever
 			}
 		}
 
@@ -103,13 +104,13 @@ func (a *applier) chooseBuilds(all []compose.Build, specs []fsm.Spec) (chosen im
 
 // canPull reports whether a spec's image comes from a registry. As in Compose, an image of that name
 // in the local engine decides first: one that was built there is built again.
-func (a *applier) canPull(spec fsm.Spec, o api.ApplyOptions) bool {
+func (a *applier) canPull(spec appspec.Spec, o api.ApplyOptions) bool {
 	ctx, cancel := a.requestContext()
 	defer cancel()
 	if d, local, err := docker.OpenImage(ctx, a.localImage(spec)); err == nil {
 		defer d.Close()
 		// The containerd image store does not tell built images from pulled ones.
-		if spec.Pull != fsm.PullAlways && !d.UsesContainerdStore() {
+		if spec.Pull != appspec.PullAlways && !d.UsesContainerdStore() {
 			return local.Digest != ""
 		}
 	}
@@ -117,14 +118,14 @@ func (a *applier) canPull(spec fsm.Spec, o api.ApplyOptions) bool {
 	if err != nil {
 		// An error such as a rejected password must not replace a published image with a local
 		// build. The plan that follows reports it.
-		return spec.Pull != fsm.PullAlways || !errors.Is(err, api.ErrBadRequest)
+		return spec.Pull != appspec.PullAlways || !errors.Is(err, api.ErrBadRequest)
 	}
 	return plan.Digest != ""
 }
 
 // buildAndPush builds all images and then pushes those that the specs use, so that a failed build
 // changes nothing in the cluster. With --build, it honours no_cache and pull for existing images too.
-func (a *applier) buildAndPush(builds imageBuilds, specs []fsm.Spec) error {
+func (a *applier) buildAndPush(builds imageBuilds, specs []appspec.Spec) error {
 	ctx := a.ctx
 	platform, err := a.nodePlatform()
 	if err != nil {
@@ -200,7 +201,7 @@ func mergeEqualBuilds(builds imageBuilds) (merged imageBuilds) {
 
 // pushMissing offers to push the images that no node or registry has but the local Docker Engine
 // does. After a push it computes the plans again.
-func (a *applier) pushMissing(specs []fsm.Spec, plans []Result) ([]Result, error) {
+func (a *applier) pushMissing(specs []appspec.Spec, plans []Result) ([]Result, error) {
 	uploaded := false
 	for i, p := range plans {
 		canPush := p.Missing && docker.HasImage(a.ctx, specs[i].Image)

@@ -11,11 +11,12 @@ import (
 
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // check refuses mounts and volumes that cannot work in this cluster, and completes the specs with the
 // data that their services already have.
-func (a *applier) check(file specFile, specs []fsm.Spec) (imageVolumes, error) {
+func (a *applier) check(file specFile, specs []appspec.Spec) (imageVolumes, error) {
 	var err error
 	if a.prune {
 		err = checkOneProject(specs)
@@ -40,7 +41,7 @@ func (a *applier) check(file specFile, specs []fsm.Spec) (imageVolumes, error) {
 }
 
 // checkOneProject returns an error unless all specs belong to one project, as --prune requires.
-func checkOneProject(specs []fsm.Spec) error {
+func checkOneProject(specs []appspec.Spec) error {
 	for _, s := range specs {
 		if s.Project == "" || s.Project != specs[0].Project {
 			return fmt.Errorf("--prune removes services by project: add the same 'project: NAME' to every service in this file, including %s",
@@ -55,9 +56,9 @@ func checkOneProject(specs []fsm.Spec) error {
 
 // checkHostPaths refuses the host paths that no node allows, because their containers could not
 // start.
-func (a *applier) checkHostPaths(paths []compose.HostPath, specs []fsm.Spec) error {
+func (a *applier) checkHostPaths(paths []compose.HostPath, specs []appspec.Spec) error {
 	paths = slices.DeleteFunc(slices.Clone(paths), func(p compose.HostPath) bool { // x-orch may have replaced the mounts
-		return !slices.ContainsFunc(specs, func(s fsm.Spec) bool { return slices.Contains(s.Mounts, p.Mount) })
+		return !slices.ContainsFunc(specs, func(s appspec.Spec) bool { return slices.Contains(s.Mounts, p.Mount) })
 	})
 	if len(paths) == 0 {
 		return nil
@@ -89,7 +90,7 @@ func (a *applier) checkHostPaths(paths []compose.HostPath, specs []fsm.Spec) err
 	return errors.Join(refusals...)
 }
 
-func hostPathAlternative(m fsm.Mount) string {
+func hostPathAlternative(m appspec.Mount) string {
 	if m.Writable {
 		return "set 'x-orch: {as: volume}' in the long form of the mount, so that the cluster stores its data"
 	}
@@ -99,7 +100,7 @@ func hostPathAlternative(m fsm.Mount) string {
 
 // checkEarlierVolumes refuses to send a directory whose volume is left from a deleted service. The
 // service would start without its data.
-func (a *applier) checkEarlierVolumes(copies []compose.LocalDirectory, specs []fsm.Spec) error {
+func (a *applier) checkEarlierVolumes(copies []compose.LocalDirectory, specs []appspec.Spec) error {
 	if len(copies) == 0 {
 		return nil
 	}
@@ -127,7 +128,7 @@ func (a *applier) checkEarlierVolumes(copies []compose.LocalDirectory, specs []f
 // chooseVolumeData decides which directory a new cluster volume keeps if several nodes have one:
 // that of --data-from, or of the node that the user enters at the prompt. Scripts get the plan's
 // error instead.
-func (a *applier) chooseVolumeData(specs []fsm.Spec) error {
+func (a *applier) chooseVolumeData(specs []appspec.Spec) error {
 	for i := range specs {
 		specs[i].Source.DataFrom = a.dataFrom
 		if a.dataFrom != "" || len(specs[i].Volumes) == 0 || !a.hasTerminal() {
@@ -152,7 +153,7 @@ func (a *applier) chooseVolumeData(specs []fsm.Spec) error {
 }
 
 // tryPlan returns the error of the i-th spec's plan, for which it makes a connection of its own.
-func (a *applier) tryPlan(specs []fsm.Spec, i int) error {
+func (a *applier) tryPlan(specs []appspec.Spec, i int) error {
 	c, err := a.Connect(a.ctx)
 	if err != nil {
 		return err
@@ -166,10 +167,10 @@ func (a *applier) tryPlan(specs []fsm.Spec, i int) error {
 
 // checkScopes finds two services of one file that declare a volume differently, before the first
 // of them is applied.
-func checkScopes(specs []fsm.Spec) error {
+func checkScopes(specs []appspec.Spec) error {
 	for i, spec := range specs {
 		for _, v := range spec.Volumes {
-			j := slices.IndexFunc(specs[:i], func(other fsm.Spec) bool {
+			j := slices.IndexFunc(specs[:i], func(other appspec.Spec) bool {
 				theirs, _ := other.Volume(v.Name)
 				return theirs.Scope != "" && v.Scope != "" && theirs.Scope != v.Scope
 			})

@@ -14,10 +14,11 @@ import (
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/cli/await"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // planCheckpoint asks which volumes the checkpoint of a deployment would have.
-func (a *applier) planCheckpoint(d *deployment, specs []fsm.Spec) (err error) {
+func (a *applier) planCheckpoint(d *deployment, specs []appspec.Spec) (err error) {
 	ctx, cancel := a.requestContext()
 	defer cancel()
 	request := a.checkpointRequest(d, specs)
@@ -46,7 +47,7 @@ func requiredCheckpointError(cause error) error {
 	return fmt.Errorf("%w; nothing was changed because of checkpoint: required, which --no-checkpoint overrides", cause)
 }
 
-func (a *applier) checkpointRequest(d *deployment, specs []fsm.Spec) api.CheckpointRequest {
+func (a *applier) checkpointRequest(d *deployment, specs []appspec.Spec) api.CheckpointRequest {
 	modes, methods := map[string]string{}, map[string]string{}
 	for _, spec := range specs {
 		if spec.Project != d.project {
@@ -61,7 +62,7 @@ func (a *applier) checkpointRequest(d *deployment, specs []fsm.Spec) api.Checkpo
 		}
 	}
 	return api.CheckpointRequest{Modes: modes, Commit: d.request.Commit, Services: d.request.Remaining,
-		Methods: methods, Migrates: d.migrates, Timeout: fsm.Duration(a.checkpointTimeout)}
+		Methods: methods, Migrates: d.migrates, Timeout: appspec.Duration(a.checkpointTimeout)}
 }
 
 // getsCheckpoint reports whether a deployment takes a checkpoint, or continues with one.
@@ -131,7 +132,7 @@ func (a *applier) printCheckpoint(d *deployment) {
 
 // takeCheckpoints returns once the volumes have been copied. It fails for a required checkpoint, and if the
 // cluster cannot be asked for one.
-func (a *applier) takeCheckpoints(specs []fsm.Spec) error {
+func (a *applier) takeCheckpoints(specs []appspec.Spec) error {
 	for _, d := range a.deployments {
 		if len(d.checkpoint.Volumes) == 0 || a.noCheckpoint {
 			continue
@@ -161,7 +162,7 @@ func (a *applier) takeCheckpoint(d *deployment, request api.CheckpointRequest) e
 	defer cancel()
 
 	for _, volume := range d.checkpoint.Volumes { // a slow pause since the plan must not leave one out
-		request.Modes[volume] = fsm.CheckpointRequired
+		request.Modes[volume] = appspec.CheckpointRequired
 	}
 
 	begun, err := a.client.BeginCheckpoint(ctx, d.project, request)
@@ -192,7 +193,7 @@ func (a *applier) takeCheckpoint(d *deployment, request api.CheckpointRequest) e
 	})
 	if errors.Is(err, await.ErrTimedOut) {
 		return fmt.Errorf("it was not copied within --checkpoint-timeout %s: %s",
-			fsm.FormatDuration(a.checkpointTimeout), cmp.Or(last.Reason, "see 'orchctl status'"))
+			appspec.FormatDuration(a.checkpointTimeout), cmp.Or(last.Reason, "see 'orchctl status'"))
 	}
 
 	return err

@@ -12,13 +12,14 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli/await"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // closedCopy is a rehearsal or an opened backup. It expires unless the command keeps renewing it.
 type closedCopy struct {
 	projectTarget
 	info  api.PreviewInfo
-	renew func(c *api.Client, ctx context.Context, parent, name string, ttl fsm.Duration) (api.PreviewInfo, error)
+	renew func(c *api.Client, ctx context.Context, parent, name string, ttl appspec.Duration) (api.PreviewInfo, error)
 	// renewalCtx ends with the renewals. Its cause may say why the copy cannot go on.
 	renewalCtx context.Context
 	stop       context.CancelCauseFunc
@@ -51,7 +52,7 @@ func (t *closedCopy) keepRenewed() {
 func (t *closedCopy) setTTL(ttl time.Duration) (api.PreviewInfo, error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.renewalCtx), t.Timeout)
 	defer cancel()
-	return t.renew(t.client, ctx, t.info.Parent, t.info.Name, fsm.Duration(ttl))
+	return t.renew(t.client, ctx, t.info.Parent, t.info.Name, appspec.Duration(ttl))
 }
 
 // remove waits for at most limit, and not after Ctrl-C. The removal continues in the cluster.

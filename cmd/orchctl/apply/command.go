@@ -9,7 +9,7 @@ import (
 
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/compose"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const applyHelp = `Create or update the services in spec files or Docker Compose files.
@@ -154,9 +154,9 @@ func Command(session *cli.Session) *cobra.Command {
 func (o applyFlags) check(cmd *cobra.Command) error {
 	switch {
 	case o.atomic && o.waitLimit <= 0:
-		return fmt.Errorf("--wait %s: --atomic needs a duration such as 10m", fsm.FormatDuration(o.waitLimit))
+		return fmt.Errorf("--wait %s: --atomic needs a duration such as 10m", appspec.FormatDuration(o.waitLimit))
 	case o.takeOver && o.waitLimit <= 0:
-		return fmt.Errorf("--wait %s: --take-over needs a duration such as 10m", fsm.FormatDuration(o.waitLimit))
+		return fmt.Errorf("--wait %s: --take-over needs a duration such as 10m", appspec.FormatDuration(o.waitLimit))
 	case o.imagesFrom == "" && cmd.Flags().Changed("images-from"): // such as an unset variable
 		return errors.New(`--images-from "": expected the name of a project`)
 	case o.imagesFrom != "" && (o.source.input.Build || o.source.input.NoBuild):
@@ -167,7 +167,7 @@ func (o applyFlags) check(cmd *cobra.Command) error {
 		return errors.New("--atomic cannot bring back what --prune removes: prune with a later apply")
 	case o.checkpointTimeout <= 0:
 		return fmt.Errorf("--checkpoint-timeout %s: expected a duration such as 2m; --no-checkpoint takes none",
-			fsm.FormatDuration(o.checkpointTimeout))
+			appspec.FormatDuration(o.checkpointTimeout))
 	}
 
 	return nil

@@ -6,7 +6,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // confirm shows the plans, and asks for confirmation if a running service changes. In a terminal,
@@ -83,7 +83,7 @@ func changesRunningService(plans []Result) bool {
 func onlyRelaxesDependencies(p api.Plan) bool {
 	return len(p.Changes) > 0 && !slices.ContainsFunc(p.Rows, func(r api.PlanRow) bool { return r.Action != "keep" && r.Action != "place" }) &&
 		!slices.ContainsFunc(p.Changes, func(c api.Change) bool {
-			nowOptional := strings.HasPrefix(c.Key, "depends_on.") && strings.Replace(c.To, fsm.OptionalSuffix, "", 1) == c.From
+			nowOptional := strings.HasPrefix(c.Key, "depends_on.") && strings.Replace(c.To, appspec.OptionalSuffix, "", 1) == c.From
 			return !nowOptional && (c.Key != "health.ignore_after" || c.From != "")
 		})
 }

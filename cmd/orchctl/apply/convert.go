@@ -12,11 +12,12 @@ import (
 	"orch/agent/api/specfile"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // specFile holds the services of a file, under the names that the file gives them.
 type specFile struct {
-	specs []fsm.Spec
+	specs []appspec.Spec
 	// skipped names the services that a Compose file has but does not start.
 	skipped []string
 	// skippedNames has their names and aliases, by project.
@@ -33,7 +34,7 @@ type specFile struct {
 	projectGiven bool
 
 	// running is compose.Cluster.Running, and the others are those of a compose.Project.
-	running       map[string]fsm.Spec
+	running       map[string]appspec.Spec
 	origin        compose.ProjectOrigin
 	volumeOrigins []compose.VolumeOrigin
 	dir           string
@@ -52,11 +53,13 @@ func (f specFile) ownsVolume(name string) bool {
 
 // mayAddProject reports whether a spec may give its project to a running service that has none.
 // With -p, the spec is a copy of that service.
-func (f specFile) mayAddProject(spec fsm.Spec) bool { return !spec.Source.Compose && !f.projectGiven }
+func (f specFile) mayAddProject(spec appspec.Spec) bool {
+	return !spec.Source.Compose && !f.projectGiven
+}
 
 // convert returns what the files contain, and their specs with the names that they have in the cluster,
 // dependencies first.
-func (a *applier) convert(in compose.Input) (file specFile, specs []fsm.Spec, err error) {
+func (a *applier) convert(in compose.Input) (file specFile, specs []appspec.Spec, err error) {
 	if file, err = a.parseForCluster(in); err != nil {
 		return file, nil, err
 	}
@@ -104,7 +107,7 @@ func (a *applier) declinesPort80(file specFile) bool {
 // reported even if the cluster cannot be reached.
 func (a *applier) parseForCluster(in compose.Input) (specFile, error) {
 	var clusterErr error
-	parsed, err := a.parseSpecFiles(in, func(services []fsm.Spec) (cluster compose.Cluster) {
+	parsed, err := a.parseSpecFiles(in, func(services []appspec.Spec) (cluster compose.Cluster) {
 		if clusterErr = a.connect(); clusterErr == nil && len(services) > 0 {
 			ctx, cancel := a.requestContext()
 			defer cancel()
@@ -120,13 +123,14 @@ func (a *applier) parseForCluster(in compose.Input) (specFile, error) {
 
 // readComposeCluster returns the cluster's level, and the specs that applying the given services
 // would replace. A service of another project is only replaced by adopting it.
-func readComposeCluster(ctx context.Context, c *api.Client, services []fsm.Spec, adopt bool) (compose.Cluster, error) {
+func readComposeCluster(ctx context.Context, c *api.Client, services []appspec.Spec, adopt bool) (compose.Cluster,
+	error) {
 	owners, err := c.Owners(ctx)
 	if err != nil {
 		return compose.Cluster{}, err
 	}
 
-	cluster := compose.Cluster{Level: owners.Level, Running: map[string]fsm.Spec{},
+	cluster := compose.Cluster{Level: owners.Level, Running: map[string]appspec.Spec{},
 		RootOwner: owners.Root, PortOwners: owners.Ports, HasCertificates: owners.HTTPS,
 		Volumes: slices.Collect(maps.Keys(owners.Volumes))}
 	for i, named := range resolveNames(specFile{specs: services}, owners, adopt).specs {
@@ -151,7 +155,7 @@ func readComposeCluster(ctx context.Context, c *api.Client, services []fsm.Spec,
 // parseSpecFiles parses native spec files, or merges Compose files. For Compose files it prints to
 // stderr how each service is exposed and which settings are ignored, unless all of them are running.
 // A scoped user's project is only known after readCluster, so the files are then parsed again.
-func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]fsm.Spec) compose.Cluster) (specFile, error) {
+func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]appspec.Spec) compose.Cluster) (specFile, error) {
 	if isCompose, err := in.IsCompose(); err != nil {
 		return specFile{}, err
 	} else if !isCompose {
@@ -162,8 +166,8 @@ func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]fsm.Spec) 
 		return parseNativeFiles(in.Files, cmp.Or(a.scopedProject(), in.ProjectName))
 	}
 
-	var running map[string]fsm.Spec
-	p, err := compose.ReadFiles(a.ctx, in, func(specs []fsm.Spec) compose.Cluster {
+	var running map[string]appspec.Spec
+	p, err := compose.ReadFiles(a.ctx, in, func(specs []appspec.Spec) compose.Cluster {
 		cluster := readCluster(specs)
 		running = cluster.Running
 		return cluster

@@ -17,11 +17,12 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestConversionSeesTheServicesThatItReplaces(t *testing.T) {
-	db := func(project string) []fsm.Spec {
-		return []fsm.Spec{fsm.Spec{Name: "db", Image: project, Project: project, Private: true, Source: fsm.SpecSource{Compose: true}}.WithDefaults()}
+	db := func(project string) []appspec.Spec {
+		return []appspec.Spec{appspec.Spec{Name: "db", Image: project, Project: project, Private: true, Source: appspec.SpecSource{Compose: true}}.WithDefaults()}
 	}
 	state := commit(t, fsm.NewStore().View(), fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel})
 	for _, project := range []string{"blog", "shop"} {
@@ -70,8 +71,8 @@ func TestSeparatedProjectsNeverShare(t *testing.T) {
 		for range rapid.IntRange(1, 12).Draw(rt, "steps") {
 			project, file := projects.Draw(rt, "project"), specFile{ownVolumes: names.Draw(rt, "names")}
 			for _, name := range file.ownVolumes {
-				file.specs = append(file.specs, fsm.Spec{Name: name, Image: "x", Project: project, Private: true, Source: fsm.SpecSource{Compose: true},
-					Volumes: []fsm.Volume{{Name: name, Target: "/d", Scope: fsm.ScopeCluster}}}.WithDefaults())
+				file.specs = append(file.specs, appspec.Spec{Name: name, Image: "x", Project: project, Private: true, Source: appspec.SpecSource{Compose: true},
+					Volumes: []appspec.Volume{{Name: name, Target: "/d", Scope: appspec.ScopeCluster}}}.WithDefaults())
 			}
 			for i, spec := range resolveNames(file, api.OwnersOf(state), false).specs {
 				key, volume := project+"/"+file.specs[i].Name, spec.Volumes[0].Name
@@ -97,7 +98,7 @@ func TestServicesDocIsCompleteAndValid(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, key := range slices.Concat([]string{"env_file"}, specKeys(reflect.TypeFor[fsm.Spec](), "")) {
+	for _, key := range slices.Concat([]string{"env_file"}, specKeys(reflect.TypeFor[appspec.Spec](), "")) {
 		if !bytes.Contains(page, []byte("\n| `"+key+"` |")) {
 			t.Errorf("docs/services.md has no row for %s", key)
 		}
@@ -132,7 +133,8 @@ func checkDocExamples(t *testing.T, page []byte, atLeast int) {
 		a := newTestApplier(t, nil)
 		// The sources that an example builds are not here.
 		in := compose.Input{Files: []compose.File{{Name: "example.yaml", Content: []byte(strings.ReplaceAll(text, "\n    ", "\n")[4:])}}, NoBuild: true}
-		if _, err := a.parseSpecFiles(in, func([]fsm.Spec) compose.Cluster { return compose.Cluster{} }); err != nil {
+		if _, err := a.parseSpecFiles(in,
+			func([]appspec.Spec) compose.Cluster { return compose.Cluster{} }); err != nil {
 			t.Errorf("%s\n%v", text, err)
 		}
 	}
@@ -160,7 +162,7 @@ func specKeys(typ reflect.Type, prefix string) (keys []string) {
 func TestScopedUsersOnlyProjectCountsAsGiven(t *testing.T) {
 	for _, content := range []string{"name: shop\nservices: {web: {image: web}}\n", "name: web\nimage: web\n"} {
 		a := newTestApplier(t, nil)
-		file, err := a.parseSpecFiles(compose.Input{Files: []compose.File{{Name: "f.yaml", Content: []byte(content)}}}, func([]fsm.Spec) compose.Cluster {
+		file, err := a.parseSpecFiles(compose.Input{Files: []compose.File{{Name: "f.yaml", Content: []byte(content)}}}, func([]appspec.Spec) compose.Cluster {
 			a.projects.list = []api.ProjectInfo{{Name: "staging", Isolated: true, Scoped: true}}
 			return compose.Cluster{}
 		})

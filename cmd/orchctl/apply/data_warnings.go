@@ -7,7 +7,7 @@ import (
 
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/compose"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Warnings of lost data are held back until the plan is complete, so that they are the last thing that the user reads
@@ -34,7 +34,7 @@ func (a *applier) printDataWarnings() {
 }
 
 // addLostWrites gives a plan the mounts of its service that keep no writes.
-func (r *Result) addLostWrites(file specFile, spec fsm.Spec) {
+func (r *Result) addLostWrites(file specFile, spec appspec.Spec) {
 	r.lostWrites = slices.DeleteFunc(slices.Clone(file.binds.LostWrites), func(l compose.LostWrite) bool {
 		return l.Service != spec.NameInFile()
 	})

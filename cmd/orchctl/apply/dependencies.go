@@ -7,12 +7,12 @@ import (
 	"slices"
 	"strings"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // orderByDependencies returns specs with dependencies first, and otherwise in their order. A service
 // that was applied before its dependency would see that service's previous revision, and not wait.
-func orderByDependencies(specs []fsm.Spec) (ordered []fsm.Spec, err error) {
+func orderByDependencies(specs []appspec.Spec) (ordered []appspec.Spec, err error) {
 	done := make([]bool, len(specs))
 	var visit func(i int, path []string) error
 	visit = func(i int, path []string) error {
@@ -27,7 +27,7 @@ func orderByDependencies(specs []fsm.Spec) (ordered []fsm.Spec, err error) {
 		}
 
 		for _, name := range slices.Sorted(maps.Keys(spec.DependsOn)) {
-			if j := slices.IndexFunc(specs, func(s fsm.Spec) bool { return s.Name == name }); j >= 0 {
+			if j := slices.IndexFunc(specs, func(s appspec.Spec) bool { return s.Name == name }); j >= 0 {
 				if err := visit(j, append(path, spec.Name)); err != nil {
 					return err
 				}

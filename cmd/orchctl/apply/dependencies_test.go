@@ -6,19 +6,19 @@ import (
 	"testing"
 
 	"orch/agent/api"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
-func specDependingOn(name string, others ...string) fsm.Spec {
-	spec := fsm.Spec{Name: name, Project: "shop", DependsOn: map[string]string{}}
+func specDependingOn(name string, others ...string) appspec.Spec {
+	spec := appspec.Spec{Name: name, Project: "shop", DependsOn: map[string]string{}}
 	for _, other := range others {
-		spec.DependsOn[other] = fsm.ConditionStarted
+		spec.DependsOn[other] = appspec.ConditionStarted
 	}
 	return spec
 }
 
 func TestDependenciesAreAppliedFirst(t *testing.T) {
-	specs := []fsm.Spec{specDependingOn("web", "job", "elsewhere"), specDependingOn("cache"), specDependingOn("job", "db"), specDependingOn("db")}
+	specs := []appspec.Spec{specDependingOn("web", "job", "elsewhere"), specDependingOn("cache"), specDependingOn("job", "db"), specDependingOn("db")}
 	ordered, err := orderByDependencies(specs)
 	var names []string
 	for _, spec := range ordered {
@@ -34,7 +34,7 @@ func TestDependenciesAreAppliedFirst(t *testing.T) {
 }
 
 func TestDependenciesFollowSeparatedNames(t *testing.T) {
-	file := specFile{specs: []fsm.Spec{specDependingOn("web", "db", "cache"), specDependingOn("db")}}
+	file := specFile{specs: []appspec.Spec{specDependingOn("web", "db", "cache"), specDependingOn("db")}}
 	named := resolveNames(file, api.Owners{Services: map[string]string{"db": "blog"}}, false)
 	if got := fmt.Sprint(named.specs[0].DependsOn); got != "map[cache:started shop-db:started]" {
 		t.Errorf("depends_on = %s, want cache and shop-db", got)

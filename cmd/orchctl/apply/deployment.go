@@ -9,6 +9,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // deployment is what the command does to one project.
@@ -25,18 +26,18 @@ type deployment struct {
 func (d *deployment) changesData() bool { return d.migrates || d.newImageOnVolume }
 
 // planDeployments sets a.deployments, with the checkpoints that they need.
-func (a *applier) planDeployments(in compose.Input, specs []fsm.Spec, plans []Result) error {
+func (a *applier) planDeployments(in compose.Input, specs []appspec.Spec, plans []Result) error {
 	request := fsm.DeploymentRequest{ID: rand.Text(), Command: fsm.CommandApply,
 		Why: a.why, ImagesFrom: a.imagesFrom, ImagesCommit: a.promotion.commit, Atomic: a.atomic}
 	request.Commit, request.Subject = a.readCommit(in)
 
 	if a.atomic {
-		request.Wait = fsm.Duration(a.waitLimit)
+		request.Wait = appspec.Duration(a.waitLimit)
 	}
 
 	for i, spec := range specs {
-		required := slices.IndexFunc(spec.Volumes, func(v fsm.Volume) bool {
-			return v.Backup != nil && v.Backup.Checkpoint == fsm.CheckpointRequired
+		required := slices.IndexFunc(spec.Volumes, func(v appspec.Volume) bool {
+			return v.Backup != nil && v.Backup.Checkpoint == appspec.CheckpointRequired
 		})
 		if required >= 0 && spec.Project == "" && !plans[i].Idle() && !a.noCheckpoint {
 			return requiredCheckpointError(fmt.Errorf("volume %s can have no checkpoint: service %s needs a project",

@@ -16,7 +16,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Docker's resolver exists only on a network of a project's own, so the containers of an open project lack it.
@@ -36,7 +36,7 @@ const (
 )
 
 // warnOfDockerResolver warns of each service that uses Docker's resolver and will not have it.
-func (a *applier) warnOfDockerResolver(file specFile, specs []fsm.Spec) {
+func (a *applier) warnOfDockerResolver(file specFile, specs []appspec.Spec) {
 	if a.target().isDisposable() { // previews and rehearsals are isolated
 		return
 	}
@@ -61,7 +61,7 @@ func (a *applier) warnOfDockerResolver(file specFile, specs []fsm.Spec) {
 }
 
 // isolationAdvice says how to isolate a project. 'project isolate' needs one that exists.
-func (a *applier) isolationAdvice(project string, specs []fsm.Spec) string {
+func (a *applier) isolationAdvice(project string, specs []appspec.Spec) string {
 	if project == "" {
 		return "add 'project: NAME' to the spec, apply it, and run 'orchctl project isolate NAME'"
 	}
@@ -75,7 +75,7 @@ func (a *applier) isolationAdvice(project string, specs []fsm.Spec) string {
 	// A project that is created as isolated would get new services and volumes instead of the existing ones.
 	afterApply := fmt.Sprintf("run 'orchctl project isolate %s' after this apply", project)
 	owners, err := a.client.Owners(ctx)
-	if err != nil || slices.ContainsFunc(specs, func(s fsm.Spec) bool { return usesExisting(s, owners) }) {
+	if err != nil || slices.ContainsFunc(specs, func(s appspec.Spec) bool { return usesExisting(s, owners) }) {
 		return afterApply
 	}
 
@@ -83,16 +83,16 @@ func (a *applier) isolationAdvice(project string, specs []fsm.Spec) string {
 }
 
 // usesExisting reports whether the cluster already has a service or one of its volumes.
-func usesExisting(spec fsm.Spec, owners api.Owners) bool {
+func usesExisting(spec appspec.Spec, owners api.Owners) bool {
 	_, exists := owners.Services[spec.Name]
-	return exists || slices.ContainsFunc(spec.Volumes, func(v fsm.Volume) bool {
+	return exists || slices.ContainsFunc(spec.Volumes, func(v appspec.Volume) bool {
 		_, exists := owners.Volumes[v.Name]
 		return exists
 	})
 }
 
 // resolverInSettings names the variables and commands that have the address. It never returns their values.
-func resolverInSettings(spec fsm.Spec) (places []string) {
+func resolverInSettings(spec appspec.Spec) (places []string) {
 	check := func(place string, texts ...string) {
 		if slices.ContainsFunc(texts, dockerResolverRE.MatchString) {
 			places = append(places, place)
@@ -123,7 +123,7 @@ func resolverInSettings(spec fsm.Spec) (places []string) {
 type resolverSearch struct{ places []string }
 
 // resolverInFiles searches all that a service mounts from this machine.
-func resolverInFiles(spec fsm.Spec, binds compose.Binds) []string {
+func resolverInFiles(spec appspec.Spec, binds compose.Binds) []string {
 	var search resolverSearch
 	for _, f := range spec.Files {
 		content, _ := f.Bytes() // the spec is valid

@@ -11,6 +11,7 @@ import (
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // imageVolumes turns the VOLUMEs of images into volumes of a Compose project, because Compose keeps
@@ -23,21 +24,21 @@ type imageVolumes struct {
 // imageVolumeService is a service whose image's VOLUMEs become volumes.
 type imageVolumeService struct {
 	index      int // in the specs and plans
-	spec       *fsm.Spec
+	spec       *appspec.Spec
 	nameInFile string
-	fileCount  int      // how many volumes the file gives it
-	running    fsm.Spec // zero if the service is new
+	fileCount  int          // how many volumes the file gives it
+	running    appspec.Spec // zero if the service is new
 }
 
 // imageVolume returns the volume for a VOLUME. It spells out if_lost, which is the default. That
 // tells it from an anonymous volume of the file, which ends when its line is removed.
-func imageVolume(name, target string) fsm.Volume {
-	return fsm.Volume{Name: name, Target: target, Scope: fsm.ScopeCluster, IfLost: fsm.IfLostWait}
+func imageVolume(name, target string) appspec.Volume {
+	return appspec.Volume{Name: name, Target: target, Scope: appspec.ScopeCluster, IfLost: appspec.IfLostWait}
 }
 
 // keepImageVolumes adds to the specs the volumes that their services already have for a VOLUME,
 // whatever the image declares now.
-func (a *applier) keepImageVolumes(specs []fsm.Spec) (iv imageVolumes, err error) {
+func (a *applier) keepImageVolumes(specs []appspec.Spec) (iv imageVolumes, err error) {
 	if len(specs) == 0 || !specs[0].Source.Compose {
 		return iv, nil
 	}
@@ -45,13 +46,13 @@ func (a *applier) keepImageVolumes(specs []fsm.Spec) (iv imageVolumes, err error
 	ctx, cancel := a.requestContext()
 	defer cancel()
 
-	if iv.owners, err = a.readOwners(ctx); err != nil || iv.owners.Level < fsm.ComposeLevel {
+	if iv.owners, err = a.readOwners(ctx); err != nil || iv.owners.Level < appspec.ComposeLevel {
 		return iv, err
 	}
 
 	for i, spec := range specs {
 		_, deployed := iv.owners.Services[spec.Name]
-		hasEarlierDefaults := deployed && iv.owners.DefaultsLevels[spec.Name] < fsm.ComposeLevel
+		hasEarlierDefaults := deployed && iv.owners.DefaultsLevels[spec.Name] < appspec.ComposeLevel
 		if spec.Scale.Max > 1 || hasEarlierDefaults {
 			continue
 		}
@@ -63,7 +64,7 @@ func (a *applier) keepImageVolumes(specs []fsm.Spec) (iv imageVolumes, err error
 			}
 		}
 
-		s.keep(func(v fsm.Volume) bool { v.Backup = nil; return v == imageVolume(v.Name, v.Target) })
+		s.keep(func(v appspec.Volume) bool { v.Backup = nil; return v == imageVolume(v.Name, v.Target) })
 		iv.services = append(iv.services, s)
 	}
 
@@ -72,7 +73,7 @@ func (a *applier) keepImageVolumes(specs []fsm.Spec) (iv imageVolumes, err error
 
 // keep adds the wanted volumes of the running service that have generated names, unless the file
 // mounts something else in their place. It reports whether there were any.
-func (s imageVolumeService) keep(wanted func(fsm.Volume) bool) (kept bool) {
+func (s imageVolumeService) keep(wanted func(appspec.Volume) bool) (kept bool) {
 	for _, v := range s.running.Volumes {
 		generated := compose.AnonymousVolumeName(s.nameInFile, v.Target)
 		if v.Name == cmp.Or(s.running.Separated.Volumes[generated], generated) && wanted(v) && !mountsAt(*s.spec, v.Target) {
@@ -84,20 +85,20 @@ func (s imageVolumeService) keep(wanted func(fsm.Volume) bool) (kept bool) {
 }
 
 // add appends a volume. The added ones are sorted, so that the next apply makes the same spec.
-func (s imageVolumeService) add(v fsm.Volume, generatedName string) {
+func (s imageVolumeService) add(v appspec.Volume, generatedName string) {
 	v.Backup = s.spec.Source.DefaultBackup
 	s.spec.Volumes = append(slices.Clone(s.spec.Volumes), v)
-	slices.SortFunc(s.spec.Volumes[s.fileCount:], func(a, b fsm.Volume) int { return strings.Compare(a.Target, b.Target) })
+	slices.SortFunc(s.spec.Volumes[s.fileCount:], func(a, b appspec.Volume) int { return strings.Compare(a.Target, b.Target) })
 	if v.Name != generatedName {
-		s.spec.Separated = s.spec.Separated.With(fsm.Separated{Volumes: map[string]string{generatedName: v.Name}})
+		s.spec.Separated = s.spec.Separated.With(appspec.Separated{Volumes: map[string]string{generatedName: v.Name}})
 	}
 }
 
-func mountsAt(spec fsm.Spec, target string) bool {
+func mountsAt(spec appspec.Spec, target string) bool {
 	return slices.Contains(spec.Tmpfs, target) ||
-		slices.ContainsFunc(spec.Volumes, func(v fsm.Volume) bool { return v.Target == target }) ||
-		slices.ContainsFunc(spec.Mounts, func(m fsm.Mount) bool { return m.Target == target }) ||
-		slices.ContainsFunc(spec.Bundles, func(b fsm.Bundle) bool { return b.Target == target })
+		slices.ContainsFunc(spec.Volumes, func(v appspec.Volume) bool { return v.Target == target }) ||
+		slices.ContainsFunc(spec.Mounts, func(m appspec.Mount) bool { return m.Target == target }) ||
+		slices.ContainsFunc(spec.Bundles, func(b appspec.Bundle) bool { return b.Target == target })
 }
 
 // newTargets returns the VOLUMEs of a plan that need a volume. One that is below another is part of
@@ -115,12 +116,13 @@ func (s imageVolumeService) newTargets(p api.Plan) (targets []string) {
 
 // addImageVolumes adds a volume to the specs for each VOLUME that the plans have found, and returns
 // new plans if there are any.
-func (a *applier) addImageVolumes(iv imageVolumes, file specFile, specs []fsm.Spec, plans []Result) ([]Result, error) {
+func (a *applier) addImageVolumes(iv imageVolumes, file specFile, specs []appspec.Spec, plans []Result) ([]Result,
+	error) {
 	changed := false
 	for _, s := range iv.services {
 		p := plans[s.index].Plan
 		// An anonymous volume whose line was removed stays while the image may declare it.
-		if p.ImageVolumes == nil && s.keep(func(fsm.Volume) bool { return true }) {
+		if p.ImageVolumes == nil && s.keep(func(appspec.Volume) bool { return true }) {
 			changed = true
 		}
 

@@ -8,6 +8,7 @@ import (
 	"orch/cmd/orchctl/compose"
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // applyDB applies a project whose service db has these keys, and checks that a second apply changes
@@ -69,9 +70,9 @@ func TestImageVolumesBelongToTheirProject(t *testing.T) {
 }
 
 func TestImageVolumesOfOtherServicesAreOnlyNoted(t *testing.T) {
-	l := clitest.ServeImageVolumes(t, fsm.ComposeLevel-1)
+	l := clitest.ServeImageVolumes(t, appspec.ComposeLevel-1)
 	belowLevel := applyDB(t, l, "blog", "image: data")
-	clitest.SetLevelTo(t, l, fsm.ComposeLevel)
+	clitest.SetLevelTo(t, l, appspec.ComposeLevel)
 	earlierDefaults := applyDB(t, l, "blog", "image: more")
 	clitest.WriteTestFile(t, "native.yaml", "name: native\nimage: data\nscale: {max: 1}\n")
 	for _, out := range []string{belowLevel, earlierDefaults, clitest.MustRun(t, "apply", "-f", "native.yaml")} {
@@ -83,7 +84,7 @@ func TestImageVolumesOfOtherServicesAreOnlyNoted(t *testing.T) {
 }
 
 func TestSourceCodeInAnImageVolumeIsNotKept(t *testing.T) {
-	clitest.ServeImageVolumes(t, fsm.ComposeLevel)
+	clitest.ServeImageVolumes(t, appspec.ComposeLevel)
 	if err := os.Mkdir("src", 0o755); err != nil {
 		t.Fatal(err)
 	}

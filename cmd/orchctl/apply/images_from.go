@@ -9,6 +9,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // promotion is what --images-from takes from the other project.
@@ -18,7 +19,7 @@ type promotion struct {
 }
 
 // promote takes the place of build. It changes nothing: an image gets its name when its service is applied.
-func (a *applier) promote(file specFile, specs []fsm.Spec) (draft draftPlans, err error) {
+func (a *applier) promote(file specFile, specs []appspec.Spec) (draft draftPlans, err error) {
 	if err = a.choosePromotedImages(file.builds, specs); err != nil {
 		return draft, fmt.Errorf("--images-from %s: %w", a.imagesFrom, err)
 	}
@@ -31,10 +32,10 @@ func (a *applier) promote(file specFile, specs []fsm.Spec) (draft draftPlans, er
 }
 
 // choosePromotedImages sets a.promotion, and pins the specs whose image comes from a registry.
-func (a *applier) choosePromotedImages(builds imageBuilds, specs []fsm.Spec) error {
+func (a *applier) choosePromotedImages(builds imageBuilds, specs []appspec.Spec) error {
 	var services []string
 	for _, spec := range specs {
-		if spec.Pull == fsm.PullNever && builds.makes(spec.Image) { // it has build; see load
+		if spec.Pull == appspec.PullNever && builds.makes(spec.Image) { // it has build; see load
 			services = append(services, spec.NameInFile())
 		}
 	}
@@ -76,7 +77,7 @@ func (a *applier) choosePromotedImages(builds imageBuilds, specs []fsm.Spec) err
 		case strings.Contains(images[0], "@"):
 			specs[i].Image = images[0]
 		default:
-			specs[i].Pull, a.promotion.keys[spec.Image] = fsm.PullNever, images[0]
+			specs[i].Pull, a.promotion.keys[spec.Image] = appspec.PullNever, images[0]
 		}
 	}
 

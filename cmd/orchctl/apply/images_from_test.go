@@ -13,12 +13,13 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // projectImages resolves a name as a node does for the images that a project has pushed.
 type projectImages struct{ *clitest.FakeLeader }
 
-func (p projectImages) Image(_ context.Context, spec fsm.Spec, _ string) (api.ResolvedImage, error) {
+func (p projectImages) Image(_ context.Context, spec appspec.Spec, _ string) (api.ResolvedImage, error) {
 	if _, digest, pinned := strings.Cut(spec.Image, "@"); pinned {
 		return api.ResolvedImage{Image: fsm.Image{Digest: digest}}, nil
 	}
@@ -69,8 +70,8 @@ func (s stages) logIn(name string, projects ...string) {
 
 // update gives staging's web an image in a deployment of its own, and leaves the rollout unfinished.
 func (s stages) update(command, commit string, image fsm.Image) {
-	spec := fsm.Spec{Name: "staging-web", Project: "staging", Image: "app", Private: true,
-		Separated: fsm.Separated{Services: map[string]string{"web": "staging-web"}}}
+	spec := appspec.Spec{Name: "staging-web", Project: "staging", Image: "app", Private: true,
+		Separated: appspec.Separated{Services: map[string]string{"web": "staging-web"}}}
 	clitest.Propose(s.t, s.FakeLeader, fsm.PutService{Spec: spec.WithDefaults(), Fingerprint: image.Fingerprint,
 		Digest: image.Digest, Restart: commit,
 		Deployment: &fsm.DeploymentRequest{ID: commit, Command: command, Commit: commit}})
@@ -210,8 +211,8 @@ func TestImagesFromIsRefused(t *testing.T) {
 	clitest.WantRejected(t, promote, "you need both projects in your scope", "--project staging --project live")
 	client := api.NewClient(os.Getenv("ORCH_ADDR"), nil)
 	defer client.Close()
-	spec := fsm.Spec{Name: "live-web", Project: "live", Image: "app", Private: true,
-		Separated: fsm.Separated{Services: map[string]string{"web": "live-web"}}}.WithDefaults()
+	spec := appspec.Spec{Name: "live-web", Project: "live", Image: "app", Private: true,
+		Separated: appspec.Separated{Services: map[string]string{"web": "live-web"}}}.WithDefaults()
 	_, err := client.Plan(t.Context(), spec, api.ApplyOptions{ImageKey: "1:aaa"})
 	clitest.WantError(t, err, "expected the key of a built image")
 	err = client.Apply(t.Context(), spec, api.ApplyOptions{ImageKey: "1:aaa"})
@@ -225,8 +226,8 @@ func TestImagesFromRefusesHalfOfAFailedDeployment(t *testing.T) {
 	s := serveStages(t)
 	s.release("c0ffee1", "1:aaa")
 	s.release("c0ffee2", "1:bbb")
-	other := fsm.Spec{Name: "staging-api", Project: "staging", Image: "api", Private: true,
-		Separated: fsm.Separated{Services: map[string]string{"api": "staging-api"}}}
+	other := appspec.Spec{Name: "staging-api", Project: "staging", Image: "api", Private: true,
+		Separated: appspec.Separated{Services: map[string]string{"api": "staging-api"}}}
 	sameDeployment := &fsm.DeploymentRequest{ID: "c0ffee2", Command: fsm.CommandApply}
 	clitest.Propose(t, s.FakeLeader, fsm.PutService{Spec: other.WithDefaults(), Deployment: sameDeployment})
 	clitest.Propose(t, s.FakeLeader, fsm.EndRollout{Service: "staging-api", Revision: 1, Outcome: fsm.Failed})

@@ -17,7 +17,7 @@ import (
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/cli/await"
 	"orch/cmd/orchctl/compose"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // importReadyTimeout bounds the wait for a node to put an uploaded directory in place.
@@ -25,7 +25,7 @@ const importReadyTimeout = time.Minute
 
 // offerImports returns the directories that the user wants to import into volumes that do not exist
 // yet, and adds that to the plans.
-func (a *applier) offerImports(dirs []compose.LocalDirectory, specs []fsm.Spec, plans []Result) ([]compose.LocalDirectory, error) {
+func (a *applier) offerImports(dirs []compose.LocalDirectory, specs []appspec.Spec, plans []Result) ([]compose.LocalDirectory, error) {
 	if len(dirs) == 0 {
 		return nil, nil
 	}
@@ -59,7 +59,7 @@ func (a *applier) listVolumes() ([]api.VolumeInfo, error) {
 }
 
 // importDirectories imports each directory on the node of the volumes that are mounted with it.
-func (a *applier) importDirectories(dirs []compose.LocalDirectory, specs []fsm.Spec) error {
+func (a *applier) importDirectories(dirs []compose.LocalDirectory, specs []appspec.Spec) error {
 	if len(dirs) == 0 {
 		return nil
 	}
@@ -99,7 +99,7 @@ func (a *applier) importDirectories(dirs []compose.LocalDirectory, specs []fsm.S
 
 // reserveVolume gives a new volume to its project, if that is isolated. A scoped user can import only
 // into the project's volumes, and no service mounts this one yet.
-func (a *applier) reserveVolume(specs []fsm.Spec, volume string) error {
+func (a *applier) reserveVolume(specs []appspec.Spec, volume string) error {
 	ctx, cancel := a.requestContext()
 	defer cancel()
 	for _, spec := range specs {
@@ -115,7 +115,7 @@ func (a *applier) reserveVolume(specs []fsm.Spec, volume string) error {
 
 // pendingImports returns the directories whose volumes the cluster does not have, with the volumes'
 // names in the cluster.
-func (a *applier) pendingImports(dirs []compose.LocalDirectory, specs []fsm.Spec, existing []api.VolumeInfo) (pending []compose.LocalDirectory) {
+func (a *applier) pendingImports(dirs []compose.LocalDirectory, specs []appspec.Spec, existing []api.VolumeInfo) (pending []compose.LocalDirectory) {
 	for _, dir := range dirs {
 		if dir.Volume = volumeInCluster(specs, dir.Volume); dir.Volume == "" {
 			continue
@@ -166,7 +166,7 @@ func (a *applier) chooseImport(dirs []compose.LocalDirectory) (bool, error) {
 
 // nodeOfGroup returns the node of a volume that has to be on the same node as the given one, because
 // services mount them together. It returns "" if there is none.
-func nodeOfGroup(specs []fsm.Spec, volume string, nodes map[string]string) string {
+func nodeOfGroup(specs []appspec.Spec, volume string, nodes map[string]string) string {
 	group := []string{volume}
 	for i := 0; i < len(group); i++ {
 		if node := nodes[group[i]]; node != "" {
@@ -278,7 +278,7 @@ func writeArchiveEntry(archive *tar.Writer, file, name string, e fs.DirEntry) er
 
 // volumeInCluster returns the name that a volume of the file has in the specs, or "" if none mounts
 // it.
-func volumeInCluster(specs []fsm.Spec, nameInFile string) string {
+func volumeInCluster(specs []appspec.Spec, nameInFile string) string {
 	for _, spec := range specs {
 		if v, ok := spec.Volume(cmp.Or(spec.Separated.Volumes[nameInFile], nameInFile)); ok {
 			return v.Name

@@ -13,7 +13,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/compose"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestImportOfDirectoriesNeedsAChoice(t *testing.T) {
@@ -37,9 +37,9 @@ func TestImportOfDirectoriesNeedsAChoice(t *testing.T) {
 }
 
 func TestDirectoriesAreImportedOnceAndBesideTheirGroup(t *testing.T) {
-	specs := []fsm.Spec{
-		{Volumes: []fsm.Volume{{Name: "shop-new"}, {Name: "shared"}}, Separated: fsm.Separated{Volumes: map[string]string{"new": "shop-new"}}},
-		{Volumes: []fsm.Volume{{Name: "shared"}, {Name: "old"}}},
+	specs := []appspec.Spec{
+		{Volumes: []appspec.Volume{{Name: "shop-new"}, {Name: "shared"}}, Separated: appspec.Separated{Volumes: map[string]string{"new": "shop-new"}}},
+		{Volumes: []appspec.Volume{{Name: "shared"}, {Name: "old"}}},
 	}
 	var stderr strings.Builder
 	dirs := []compose.LocalDirectory{{Volume: "new"}, {Volume: "old"}, {Volume: "unmounted"}}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // In an isolated project, a name depends only on the project and the file, and on what the project
@@ -19,7 +20,7 @@ func (r *nameResolver) isIsolated(project string) bool {
 }
 
 // isolatedServiceName returns the name in the cluster of a service of an isolated project.
-func (r *nameResolver) isolatedServiceName(spec fsm.Spec) string {
+func (r *nameResolver) isolatedServiceName(spec appspec.Spec) string {
 	separated := r.services[spec.Project]
 	switch {
 	case spec.NameInFile() != spec.Name: // the output of 'orchctl get'
@@ -58,7 +59,7 @@ func (r *nameResolver) isolatedVolumeName(nameInFile, project string) string {
 
 // keepsVolumeName reports whether a spec of an isolated project means a volume by its name in the
 // cluster.
-func (r *nameResolver) keepsVolumeName(spec fsm.Spec, volume string) bool {
+func (r *nameResolver) keepsVolumeName(spec appspec.Spec, volume string) bool {
 	if spec.Source.Compose {
 		return slices.Contains(r.file.externalVolumes, volume)
 	}

@@ -17,6 +17,7 @@ import (
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The search for an edit reads at most this many entries in all, and of one directory.
@@ -30,7 +31,7 @@ const maxListedEdits = 5
 var plainWordRE = regexp.MustCompile(`^[\w./-]+$`)
 
 // noteLocalEdits says that an edit in a directory that has become a volume has no effect, and how to copy it in.
-func (a *applier) noteLocalEdits(dirs []compose.LocalDirectory, specs []fsm.Spec, plans []Result) {
+func (a *applier) noteLocalEdits(dirs []compose.LocalDirectory, specs []appspec.Spec, plans []Result) {
 	if len(dirs) == 0 || a.target().isDisposable() {
 		return
 	}
@@ -148,7 +149,7 @@ func isTextFile(file string) bool {
 }
 
 // copyAdvice returns the lines that say how a file of dir gets into its volume.
-func (a *applier) copyAdvice(specs []fsm.Spec, volume string, dir compose.LocalDirectory, name string) string {
+func (a *applier) copyAdvice(specs []appspec.Spec, volume string, dir compose.LocalDirectory, name string) string {
 	for _, spec := range specs {
 		v, mounted := spec.Volume(volume)
 		if !mounted || v.ReadOnly || spec.RunOnce {

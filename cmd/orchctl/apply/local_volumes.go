@@ -8,12 +8,12 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/apply/docker"
 	"orch/cmd/orchctl/compose"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // checkData warns of data that the services could not read or would start without. It returns the local
 // directories to import.
-func (a *applier) checkData(file specFile, specs []fsm.Spec, plans []Result) ([]compose.LocalDirectory, error) {
+func (a *applier) checkData(file specFile, specs []appspec.Spec, plans []Result) ([]compose.LocalDirectory, error) {
 	a.noteLocalEdits(file.binds.Imports, specs, plans)
 	a.warnOfPostgresVersions(specs, plans)
 	if err := a.checkUnfinishedTakeOver(plans); err != nil {
@@ -59,7 +59,7 @@ func (a *applier) checkUnfinishedTakeOver(plans []Result) error {
 
 // warnOfDockerVolumes shows how to import each new volume that the local Docker has, and reports whether
 // there is one.
-func (a *applier) warnOfDockerVolumes(file specFile, specs []fsm.Spec, plans []Result) bool {
+func (a *applier) warnOfDockerVolumes(file specFile, specs []appspec.Spec, plans []Result) bool {
 	inDocker := sync.OnceValue(func() []string { return docker.VolumeNames(a.ctx) })
 	needsNoConsent := a.yes || (!a.hasTerminal() && !changesRunningService(plans))
 	goesOn := !a.dry && needsNoConsent
@@ -69,7 +69,7 @@ func (a *applier) warnOfDockerVolumes(file specFile, specs []fsm.Spec, plans []R
 	var warned []string
 	for i, spec := range specs {
 		for _, v := range plans[i].Volumes {
-			isNew := v.Scope == fsm.ScopeCluster && v.Node == "" && !plans[i].Idle()
+			isNew := v.Scope == appspec.ScopeCluster && v.Node == "" && !plans[i].Idle()
 			if !isNew || !spec.Source.Compose || slices.Contains(warned, v.Name) {
 				continue
 			}
@@ -93,7 +93,7 @@ func (a *applier) warnOfDockerVolumes(file specFile, specs []fsm.Spec, plans []R
 }
 
 // findDockerVolume returns the name under which Compose has created a volume of the cluster, or "".
-func findDockerVolume(inDocker []string, file specFile, spec fsm.Spec, volume string) string {
+func findDockerVolume(inDocker []string, file specFile, spec appspec.Spec, volume string) string {
 	mount, _ := spec.Volume(volume)
 	for _, o := range file.volumeOrigins {
 		if o.Service != spec.NameInFile() || o.Target != mount.Target {
@@ -116,7 +116,7 @@ const takeOverAdvice = "If Compose runs the application here, --take-over moves 
 
 // importAdvice returns the commands that copy a Docker volume, before the apply or after it. They use the
 // names in the cluster and no project, which may not exist yet.
-func importAdvice(specs []fsm.Spec, source, volume string, afterApply bool) string {
+func importAdvice(specs []appspec.Spec, source, volume string, afterApply bool) string {
 	const advice = "  To copy its data, stop the Docker containers that use it, and run this %s:\n"
 	command := fmt.Sprintf("    docker run --rm -v %s:/v:ro busybox tar -C /v -c . |\n"+
 		"      orchctl volume import %s -p ''", source, volume)

@@ -15,6 +15,7 @@ import (
 	"orch/cmd/orchctl/cli/await"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const (
@@ -114,7 +115,8 @@ func (a *applier) waitForLocks(projects []string) error {
 		}
 
 		if !time.Now().Before(deadline) {
-			return fmt.Errorf("nothing was done within --lock-timeout %s: %w", fsm.FormatDuration(a.lockTimeout), err)
+			return fmt.Errorf("nothing was done within --lock-timeout %s: %w", appspec.FormatDuration(a.lockTimeout),
+				err)
 		}
 
 		if time.Since(reported) >= lockReportInterval {

@@ -7,6 +7,7 @@ import (
 
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const markedFile = `name: shop
@@ -21,7 +22,7 @@ func TestComposeMarksAreRecordedAndChangeNothing(t *testing.T) {
 		t.Helper()
 		for name, guessed := range map[string]bool{"guessed": marked, "written": false} {
 			sv, _ := l.View().Service(name)
-			want := fsm.SpecMarks{Compose: marked, GuessedCheck: guessed}
+			want := appspec.SpecMarks{Compose: marked, GuessedCheck: guessed}
 			if r := sv.Newest(); r.Number != revision || r.Marks != want {
 				t.Errorf("%s: %s has revision %d with %+v, want %d with %+v", when, name, r.Number, r.Marks, revision, want)
 			}

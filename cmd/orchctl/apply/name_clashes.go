@@ -10,6 +10,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // clashChoice selects how apply resolves names that belong to another project.
@@ -17,7 +18,7 @@ type clashChoice struct{ separate, adopt bool }
 
 // nameSpecs returns the specs of a file with their names in the cluster. If a name clashes and no
 // flag resolves it, it prompts if mode allows that, and stores the user's decision as that flag.
-func (a *applier) nameSpecs(file specFile, mode promptMode) ([]fsm.Spec, error) {
+func (a *applier) nameSpecs(file specFile, mode promptMode) ([]appspec.Spec, error) {
 	ctx, cancel := a.requestContext()
 	defer cancel()
 
@@ -61,7 +62,7 @@ func (a *applier) nameSpecs(file specFile, mode promptMode) ([]fsm.Spec, error) 
 	}
 
 	for i, spec := range named.specs {
-		if first := slices.IndexFunc(named.specs, func(s fsm.Spec) bool { return s.Name == spec.Name }); first < i {
+		if first := slices.IndexFunc(named.specs, func(s appspec.Spec) bool { return s.Name == spec.Name }); first < i {
 			return nil, fmt.Errorf("services %s and %s would both be called %s in the cluster: rename one of them",
 				file.specs[first].Name, file.specs[i].Name, spec.Name)
 		}
@@ -101,10 +102,10 @@ func (n namedSpecs) formerOwners(owners api.Owners, adopt bool) (projects []stri
 
 // options returns what the plan and the apply of the i-th spec have in common. With them, the cluster
 // refuses a name that another project has taken since nameSpecs.
-func (a *applier) options(specs []fsm.Spec, i int) api.ApplyOptions {
+func (a *applier) options(specs []appspec.Spec, i int) api.ApplyOptions {
 	var own []string
 	for _, v := range specs[i].Volumes {
-		sharedInFile := slices.ContainsFunc(specs, func(other fsm.Spec) bool {
+		sharedInFile := slices.ContainsFunc(specs, func(other appspec.Spec) bool {
 			_, mounts := other.Volume(v.Name)
 			return mounts && other.Project != specs[i].Project
 		})
@@ -251,7 +252,7 @@ func describeNames(file specFile, named namedSpecs, owners api.Owners, adopt boo
 		}
 
 		for _, other := range slices.Sorted(maps.Keys(owners.Services)) {
-			inFile := slices.ContainsFunc(named.specs, func(s fsm.Spec) bool { return s.Name == other })
+			inFile := slices.ContainsFunc(named.specs, func(s appspec.Spec) bool { return s.Name == other })
 			if c.kind == kindService && owners.Services[other] == c.project && !inFile {
 				add("service %s is not in this file: for it, %s means the other project's service until it is applied again",
 					other, c.nameInFile)

@@ -9,6 +9,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestClashNeedsAChoice(t *testing.T) {
@@ -172,12 +173,12 @@ func TestServerRejectsTakeovers(t *testing.T) {
 	clitest.MustRun(t, "apply", "-f", "shop.yaml", "--separate")
 	c := api.NewClient("run/node1/orchd.sock", nil)
 	defer c.Close()
-	db := fsm.Spec{Name: "db", Image: "x", Project: "store", Private: true}
+	db := appspec.Spec{Name: "db", Image: "x", Project: "store", Private: true}
 	for name, err := range map[string]error{
 		"another project's service": c.Apply(t.Context(), db, api.ApplyOptions{KeepProject: true}),
-		"a separated service":       c.Apply(t.Context(), fsm.Spec{Name: "db", Image: "x", Project: "shop"}, api.ApplyOptions{}),
+		"a separated service":       c.Apply(t.Context(), appspec.Spec{Name: "db", Image: "x", Project: "shop"}, api.ApplyOptions{}),
 		"a separated volume": c.Apply(t.Context(),
-			fsm.Spec{Name: "x", Image: "x", Project: "shop", Volumes: []fsm.Volume{{Name: "db-data", Target: "/d"}}}, api.ApplyOptions{}),
+			appspec.Spec{Name: "x", Image: "x", Project: "shop", Volumes: []appspec.Volume{{Name: "db-data", Target: "/d"}}}, api.ApplyOptions{}),
 	} {
 		if !errors.Is(err, fsm.ErrProjectConflict) {
 			t.Errorf("%s: error = %v, want a project conflict", name, err)

@@ -10,6 +10,7 @@ import (
 	"orch/cmd/orchctl/cli/selection"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The conversion of a Compose file can give different names the same result, such as app_data and app-data. This
@@ -28,10 +29,10 @@ func (f specFile) usesOwnProject() bool {
 }
 
 func checkProjectLength(file specFile) error {
-	if length := len(file.origin.Name); length > fsm.MaxProjectLength && file.usesOwnProject() {
+	if length := len(file.origin.Name); length > appspec.MaxProjectLength && file.usesOwnProject() {
 		return fmt.Errorf("%s is too long for a project name: it has %d characters, and at most %d are allowed; "+
 			"write a shorter name at the top of the Compose file, as in 'name: my-app', or pass one with -p",
-			file.origin, length, fsm.MaxProjectLength)
+			file.origin, length, appspec.MaxProjectLength)
 	}
 	return nil
 }
@@ -81,7 +82,7 @@ func (f specFile) outline() compose.Outline {
 // originChecker compares the original names of one file with each other, and with the cluster's records.
 type originChecker struct {
 	file     specFile
-	specs    []fsm.Spec // those of file, with the names in the cluster
+	specs    []appspec.Spec // those of file, with the names in the cluster
 	owners   api.Owners
 	projects projectState
 	prune    bool
@@ -91,7 +92,7 @@ type originChecker struct {
 }
 
 // checkOriginalNames refuses services and volumes that only the conversion makes the same as others.
-func (a *applier) checkOriginalNames(file specFile, specs []fsm.Spec, owners api.Owners) error {
+func (a *applier) checkOriginalNames(file specFile, specs []appspec.Spec, owners api.Owners) error {
 	c := originChecker{file: file, specs: specs, owners: owners, projects: a.projects, prune: a.prune,
 		records: map[string][]fsm.OriginalName{}}
 
@@ -151,7 +152,7 @@ type volumeMount struct {
 
 // mountsByVolume groups the file's mounts by their volume in the cluster, in the order of the file.
 func (c *originChecker) mountsByVolume() (groups [][]volumeMount) {
-	specs := map[string]fsm.Spec{}
+	specs := map[string]appspec.Spec{}
 	for i, spec := range c.specs {
 		specs[c.file.specs[i].Name] = spec
 	}
@@ -159,7 +160,7 @@ func (c *originChecker) mountsByVolume() (groups [][]volumeMount) {
 	positions := map[string]int{}
 	for _, origin := range c.file.volumeOrigins {
 		spec := specs[origin.Service]
-		i := slices.IndexFunc(spec.Volumes, func(v fsm.Volume) bool { return v.Target == origin.Target })
+		i := slices.IndexFunc(spec.Volumes, func(v appspec.Volume) bool { return v.Target == origin.Target })
 		if i < 0 { // x-orch has replaced the list
 			continue
 		}
@@ -169,7 +170,7 @@ func (c *originChecker) mountsByVolume() (groups [][]volumeMount) {
 			positions[name], groups = len(groups), append(groups, nil)
 		}
 
-		running := slices.ContainsFunc(c.file.running[origin.Service].Volumes, func(v fsm.Volume) bool {
+		running := slices.ContainsFunc(c.file.running[origin.Service].Volumes, func(v appspec.Volume) bool {
 			return v.Name == name && v.Target == origin.Target
 		})
 		groups[positions[name]] = append(groups[positions[name]], volumeMount{origin, spec.Project, name, running})
@@ -252,7 +253,7 @@ func recordsOf(all []fsm.OriginalName, kind, name string) (records []fsm.Origina
 
 func (c *originChecker) isMountedOutsideFile(volume string) bool {
 	for service, mounted := range c.owners.Mounts {
-		inFile := func(s fsm.Spec) bool { return s.Name == service }
+		inFile := func(s appspec.Spec) bool { return s.Name == service }
 		if slices.Contains(mounted, volume) && !slices.ContainsFunc(c.specs, inFile) {
 			return true
 		}

@@ -9,6 +9,7 @@ import (
 	"orch/cmd/orchctl/apply/takeover"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Result is a plan and whether it was applied.
@@ -44,7 +45,7 @@ type Result struct {
 
 // plan completes the draft with what only the client knows, and with the deletions of --prune. It also
 // returns the local directories to import.
-func (a *applier) plan(file specFile, specs []fsm.Spec, volumes imageVolumes, draft draftPlans) ([]Result, []compose.LocalDirectory, error) {
+func (a *applier) plan(file specFile, specs []appspec.Spec, volumes imageVolumes, draft draftPlans) ([]Result, []compose.LocalDirectory, error) {
 	plans, err := a.addImageVolumes(volumes, file, specs, draft.plans)
 	if err == nil {
 		err = a.checkSharedUses(specs, plans)
@@ -84,7 +85,7 @@ func (a *applier) plan(file specFile, specs []fsm.Spec, volumes imageVolumes, dr
 	return plans, imports, err
 }
 
-func (a *applier) planSpecs(specs []fsm.Spec) ([]Result, error) {
+func (a *applier) planSpecs(specs []appspec.Spec) ([]Result, error) {
 	plans := make([]Result, len(specs))
 	for i, s := range specs {
 		p, err := a.planInFile(specs, i)
@@ -113,7 +114,7 @@ func (a *applier) planSpecs(specs []fsm.Spec) ([]Result, error) {
 
 // planInFile plans the i-th service of a file. It may take port 80 from an earlier one that gives
 // it up. Each plan has its own timeout, because a node may wait for its engine in each.
-func (a *applier) planInFile(specs []fsm.Spec, i int) (api.PlanWithImage, error) {
+func (a *applier) planInFile(specs []appspec.Spec, i int) (api.PlanWithImage, error) {
 	ctx, cancel := a.requestContext()
 	defer cancel()
 	o := a.options(specs, i)
@@ -126,15 +127,15 @@ func (a *applier) planInFile(specs []fsm.Spec, i int) (api.PlanWithImage, error)
 }
 
 // servesPort80 reports whether a spec has every host and path of the nodes' HTTP proxy.
-func servesPort80(s fsm.Spec) bool {
+func servesPort80(s appspec.Spec) bool {
 	return s.Public() && len(s.Hosts) == 0 && slices.Contains(s.Routes, "/")
 }
 
 // checkUnbuiltImages returns an error for an image that only a build could provide, and that the
 // cluster does not have.
-func checkUnbuiltImages(plans []Result, specs []fsm.Spec, all []compose.Build) (err error) {
+func checkUnbuiltImages(plans []Result, specs []appspec.Spec, all []compose.Build) (err error) {
 	for _, b := range all {
-		if i := slices.IndexFunc(specs, func(s fsm.Spec) bool { return buildMakes(b, s.Image) }); i >= 0 && !b.Optional && plans[i].Missing {
+		if i := slices.IndexFunc(specs, func(s appspec.Spec) bool { return buildMakes(b, s.Image) }); i >= 0 && !b.Optional && plans[i].Missing {
 			err = errors.Join(err, fmt.Errorf("%s: the cluster does not have image %s: apply without --no-build, or run 'orchctl push %s'",
 				b.At, specs[i].Image, fsm.CommandArgument(specs[i].Image, "IMAGE")))
 		}
@@ -144,7 +145,7 @@ func checkUnbuiltImages(plans []Result, specs []fsm.Spec, all []compose.Build) (
 
 // planBackupsTogether replaces what each plan says about lost backups with the effect of all plans,
 // because one service can take over or end the backup of a volume that it shares with another.
-func (a *applier) planBackupsTogether(specs []fsm.Spec, plans []Result) error {
+func (a *applier) planBackupsTogether(specs []appspec.Spec, plans []Result) error {
 	first := slices.IndexFunc(plans, func(p Result) bool { return !p.Idle() })
 	if len(plans) < 2 || first < 0 {
 		return nil
@@ -158,7 +159,7 @@ func (a *applier) planBackupsTogether(specs []fsm.Spec, plans []Result) error {
 		}
 
 		for j, v := range p.Volumes {
-			declares := func(s fsm.Spec) bool { x, _ := s.Volume(v.Name); return x.Backup != nil }
+			declares := func(s appspec.Spec) bool { x, _ := s.Volume(v.Name); return x.Backup != nil }
 			if !declares(specs[i]) && slices.ContainsFunc(specs, declares) {
 				p.Volumes[j].Backup = ""
 			}

@@ -6,6 +6,7 @@ import (
 
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestPlanSaysWhichBackupsAreLost(t *testing.T) {
@@ -36,7 +37,7 @@ func TestPlanSaysWhichBackupsAreLost(t *testing.T) {
 
 func TestDefaultBackupCoversTheVolumesOfAnImage(t *testing.T) {
 	l := clitest.ServeImageVolumes(t, fsm.NewestLevel)
-	for _, keep := range []fsm.Retention{"", "14", "7", ""} {
+	for _, keep := range []appspec.Retention{"", "14", "7", ""} {
 		file := "name: blog\nservices: {db: {image: data}}\n"
 		if keep != "" {
 			file += "x-orch: {backup: {keep: " + string(keep) + "}}\n"

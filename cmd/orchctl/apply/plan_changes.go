@@ -11,7 +11,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // displayChanges returns the changes in the terms of a file. What the cluster adds to a spec follows
@@ -104,7 +104,7 @@ func displayValue(key, value string) string {
 // added or removed, and one for each key of the others, such as volumes.data.backup.keep.
 func splitVolumeChanges(changes []api.Change) []api.Change {
 	at := slices.IndexFunc(changes, func(c api.Change) bool { return c.Key == "volumes" })
-	var from, to fsm.Spec
+	var from, to appspec.Spec
 	if at < 0 || json.Unmarshal([]byte(cmp.Or(changes[at].From, "[]")), &from.Volumes) != nil ||
 		json.Unmarshal([]byte(cmp.Or(changes[at].To, "[]")), &to.Volumes) != nil {
 		return changes
@@ -128,7 +128,7 @@ func splitVolumeChanges(changes []api.Change) []api.Change {
 }
 
 // volumeKeys maps the keys of a spec's volumes to their values. A volume that other lacks has only its path.
-func volumeKeys(spec, other fsm.Spec) map[string]string {
+func volumeKeys(spec, other appspec.Spec) map[string]string {
 	keys := map[string]string{}
 	add := func(prefix string, object any) {
 		var values map[string]json.RawMessage

@@ -9,10 +9,11 @@ import (
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // addNotes adds to the plans what follows from the file rather than from the cluster.
-func addNotes(plans []Result, specs []fsm.Spec, file specFile, unbuilt imageBuilds) {
+func addNotes(plans []Result, specs []appspec.Spec, file specFile, unbuilt imageBuilds) {
 	describeBuilds(plans, specs, unbuilt, file.builds)
 	for i, spec := range specs {
 		for _, note := range plans[i].CodedNotes {
@@ -38,7 +39,7 @@ func addNotes(plans []Result, specs []fsm.Spec, file specFile, unbuilt imageBuil
 }
 
 // describeBuilds adds to the plans that were computed before the builds what they cannot know.
-func describeBuilds(plans []Result, specs []fsm.Spec, chosen imageBuilds, all []compose.Build) {
+func describeBuilds(plans []Result, specs []appspec.Spec, chosen imageBuilds, all []compose.Build) {
 	for i, spec := range specs {
 		p := &plans[i]
 		if chosen.makes(spec.Image) {
@@ -56,13 +57,13 @@ func describeBuilds(plans []Result, specs []fsm.Spec, chosen imageBuilds, all []
 
 // noteUnreadDatabaseImage warns of a new database without a volume. Its VOLUME would have been
 // reported or kept if the image could be read.
-func noteUnreadDatabaseImage(p *Result, spec fsm.Spec) {
+func noteUnreadDatabaseImage(p *Result, spec appspec.Spec) {
 	holdsData := func(target string) bool {
 		return !strings.Contains(target, "initdb") && !strings.HasPrefix(target, "/etc/")
 	}
 	if p.ImageVolumes != nil || slices.ContainsFunc(spec.Tmpfs, holdsData) ||
-		slices.ContainsFunc(spec.Volumes, func(v fsm.Volume) bool { return holdsData(v.Target) }) ||
-		slices.ContainsFunc(spec.Mounts, func(m fsm.Mount) bool { return holdsData(m.Target) }) {
+		slices.ContainsFunc(spec.Volumes, func(v appspec.Volume) bool { return holdsData(v.Target) }) ||
+		slices.ContainsFunc(spec.Mounts, func(m appspec.Mount) bool { return holdsData(m.Target) }) {
 		return
 	}
 
@@ -75,8 +76,8 @@ func noteUnreadDatabaseImage(p *Result, spec fsm.Spec) {
 
 // noteStopFirst says that a new service is replaced stop-first, which its image may imply. The plan of an
 // update shows that for each container.
-func noteStopFirst(p *api.Plan, spec fsm.Spec) {
-	if !spec.Source.Compose || spec.Rollout.Order != fsm.StopFirst {
+func noteStopFirst(p *api.Plan, spec appspec.Spec) {
+	if !spec.Source.Compose || spec.Rollout.Order != appspec.StopFirst {
 		return
 	}
 	note := "replaced stop-first, with a short pause, so that two containers never run together"
@@ -88,7 +89,7 @@ func noteStopFirst(p *api.Plan, spec fsm.Spec) {
 
 // warnOfUnlistedHosts warns if the project's scoped users could not apply the same file. An empty list
 // usually means that there are none, and 'orchctl grant' warns when one is added.
-func (a *applier) warnOfUnlistedHosts(specs []fsm.Spec) {
+func (a *applier) warnOfUnlistedHosts(specs []appspec.Spec) {
 	for _, p := range a.projects.list {
 		var hosts []string
 		for _, spec := range specs {

@@ -8,7 +8,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // planFrom returns the plan that a client makes of a node's response.
@@ -25,7 +25,7 @@ func planFrom(t *testing.T, response string) api.Plan {
 	defer server.Close()
 	c := api.NewClient("./n1.sock", nil)
 	defer c.Close()
-	p, err := c.Plan(t.Context(), fsm.Spec{}, api.ApplyOptions{})
+	p, err := c.Plan(t.Context(), appspec.Spec{}, api.ApplyOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,7 +40,7 @@ func TestBuildEndsOnlyTheNotesOnItsImage(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			plans, builds := []Result{{Plan: planFrom(t, response)}}, []compose.Build{{Image: "app"}}
-			addNotes(plans, []fsm.Spec{{Image: "app"}}, specFile{builds: builds}, builds)
+			addNotes(plans, []appspec.Spec{{Image: "app"}}, specFile{builds: builds}, builds)
 			if p := plans[0]; p.Note != "a; b; c" || p.Missing || p.Build != "app" {
 				t.Errorf("plan = %+v, want a build of app and the note %q", p, "a; b; c")
 			}

@@ -7,10 +7,11 @@ import (
 
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func port80Owner(l *clitest.FakeLeader) string {
-	return l.View().RouteOwners()[fsm.NormalRoute("", "/")]
+	return l.View().RouteOwners()[appspec.NormalRoute("", "/")]
 }
 
 func TestUnaskedPort80IsPlannedAndAsked(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 var (
@@ -32,7 +32,7 @@ func postgresMajor(image string) (major string, isPostgres bool) {
 }
 
 // warnOfPostgresVersions warns of each service that would start another major version on its data.
-func (a *applier) warnOfPostgresVersions(specs []fsm.Spec, plans []Result) {
+func (a *applier) warnOfPostgresVersions(specs []appspec.Spec, plans []Result) {
 	for i, spec := range specs {
 		if _, isPostgres := postgresMajor(spec.Image); !isPostgres || plans[i].Base == 0 || plans[i].Idle() {
 			continue
@@ -45,7 +45,7 @@ func (a *applier) warnOfPostgresVersions(specs []fsm.Spec, plans []Result) {
 }
 
 // postgresVersionWarning returns the lines of the warning for an update, or "".
-func postgresVersionWarning(old, spec fsm.Spec) string {
+func postgresVersionWarning(old, spec appspec.Spec) string {
 	from, wasPostgres := postgresMajor(old.Image)
 	to, isPostgres := postgresMajor(spec.Image)
 	if !wasPostgres || !isPostgres || from == to || !keepsPostgresData(old, spec) {
@@ -60,15 +60,15 @@ func postgresVersionWarning(old, spec fsm.Spec) string {
 }
 
 // keepsPostgresData reports whether spec has a volume or host path of old at a data directory.
-func keepsPostgresData(old, spec fsm.Spec) bool {
+func keepsPostgresData(old, spec appspec.Spec) bool {
 	holdsData := func(target string) bool {
 		return postgresDataDirRE.MatchString(target) ||
 			strings.HasPrefix(spec.Env["PGDATA"]+spec.SecretEnv["PGDATA"]+"/", target+"/")
 	}
-	return slices.ContainsFunc(spec.Volumes, func(v fsm.Volume) bool {
+	return slices.ContainsFunc(spec.Volumes, func(v appspec.Volume) bool {
 		_, had := old.Volume(v.Name)
 		return had && holdsData(v.Target)
-	}) || slices.ContainsFunc(spec.Mounts, func(m fsm.Mount) bool {
+	}) || slices.ContainsFunc(spec.Mounts, func(m appspec.Mount) bool {
 		return slices.Contains(old.Mounts, m) && holdsData(m.Target)
 	})
 }

@@ -4,11 +4,11 @@ import (
 	"strings"
 	"testing"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestPostgresVersionWarningComparesMajorVersions(t *testing.T) {
-	data := []fsm.Volume{{Name: "data", Target: "/var/lib/postgresql/data"}}
+	data := []appspec.Volume{{Name: "data", Target: "/var/lib/postgresql/data"}}
 	for _, c := range []struct{ from, to, want string }{
 		{"postgres:15", "postgres:17-alpine", "15 to 17"},
 		{"postgres:9.5.25", "postgres:9.6", "9.5 to 9.6"},
@@ -27,7 +27,8 @@ func TestPostgresVersionWarningComparesMajorVersions(t *testing.T) {
 		{"postgres-exporter:15", "postgres-exporter:17", ""},
 		{"postgres:15/app:15", "postgres:15/app:17", ""},
 	} {
-		got := postgresVersionWarning(fsm.Spec{Image: c.from, Volumes: data}, fsm.Spec{Image: c.to, Volumes: data})
+		got := postgresVersionWarning(appspec.Spec{Image: c.from, Volumes: data},
+			appspec.Spec{Image: c.to, Volumes: data})
 		if !strings.Contains(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%s to %s: warning = %q, want %q", c.from, c.to, got, c.want)
 		}
@@ -35,19 +36,23 @@ func TestPostgresVersionWarningComparesMajorVersions(t *testing.T) {
 }
 
 func TestKeepsPostgresData(t *testing.T) {
-	data, backups := fsm.Volume{Name: "data", Target: "/var/lib/postgresql/data"}, fsm.Volume{Name: "b", Target: "/b"}
-	parent := fsm.Volume{Name: "new", Target: "/var/lib/postgresql"}
-	old := fsm.Spec{Volumes: []fsm.Volume{data, backups}, Mounts: []fsm.Mount{{Source: "/srv", Target: data.Target}}}
+	data, backups := appspec.Volume{Name: "data", Target: "/var/lib/postgresql/data"}, appspec.Volume{Name: "b",
+		Target: "/b"}
+	parent := appspec.Volume{Name: "new", Target: "/var/lib/postgresql"}
+	old := appspec.Spec{Volumes: []appspec.Volume{data, backups},
+		Mounts: []appspec.Mount{{Source: "/srv", Target: data.Target}}}
 	for name, c := range map[string]struct {
-		spec fsm.Spec
+		spec appspec.Spec
 		want bool
 	}{
-		"a new volume":            {fsm.Spec{Volumes: []fsm.Volume{parent, backups}}, false},
-		"a new one above the old": {fsm.Spec{Volumes: []fsm.Volume{parent, data}}, true},
-		"the old one elsewhere":   {fsm.Spec{Volumes: []fsm.Volume{{Name: "data", Target: parent.Target}}}, true},
-		"a client":                {fsm.Spec{Volumes: []fsm.Volume{backups}}, false},
-		"PGDATA":                  {fsm.Spec{Volumes: old.Volumes[1:], Env: map[string]string{"PGDATA": "/b/d"}}, true},
-		"a host path":             {fsm.Spec{Mounts: old.Mounts}, true},
+		"a new volume":            {appspec.Spec{Volumes: []appspec.Volume{parent, backups}}, false},
+		"a new one above the old": {appspec.Spec{Volumes: []appspec.Volume{parent, data}}, true},
+		"the old one elsewhere": {appspec.Spec{Volumes: []appspec.Volume{{Name: "data", Target: parent.Target}}},
+			true},
+		"a client": {appspec.Spec{Volumes: []appspec.Volume{backups}}, false},
+		"PGDATA": {appspec.Spec{Volumes: old.Volumes[1:], Env: map[string]string{"PGDATA": "/b/d"}},
+			true},
+		"a host path": {appspec.Spec{Mounts: old.Mounts}, true},
 	} {
 		if got := keepsPostgresData(old, c.spec); got != c.want {
 			t.Errorf("%s: keeps data = %t, want %t", name, got, c.want)

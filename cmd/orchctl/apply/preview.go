@@ -21,6 +21,7 @@ import (
 	"orch/cmd/orchctl/cli/selection"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const previewUpHelp = `Create or update a preview: a copy of a project's file that runs as the isolated project
@@ -64,7 +65,7 @@ func PreviewCommand(session *cli.Session) *cobra.Command {
 				return err
 			}
 			if t.ttl <= 0 {
-				return fmt.Errorf("--ttl %s: expected a duration such as 12h or 7d", fsm.FormatDuration(t.ttl))
+				return fmt.Errorf("--ttl %s: expected a duration such as 12h or 7d", appspec.FormatDuration(t.ttl))
 			}
 
 			progress := *session
@@ -267,7 +268,7 @@ func (a *previewTarget) chooseParent(in compose.Input) (string, error) {
 
 // planPreview asks for the preview's project and URL, and changes nothing.
 func (a *previewTarget) planPreview() error {
-	return a.requestPreview(api.PreviewRequest{TTL: fsm.Duration(a.ttl), WithData: a.withData, DryRun: true})
+	return a.requestPreview(api.PreviewRequest{TTL: appspec.Duration(a.ttl), WithData: a.withData, DryRun: true})
 }
 
 // putPreview creates the preview, or wakes it and extends its life.
@@ -276,7 +277,7 @@ func (a *previewTarget) putPreview() error {
 	if !a.finished {
 		ttl = max(ttl, minTTLDuringRun)
 	}
-	return a.requestPreview(api.PreviewRequest{TTL: fsm.Duration(ttl), WithData: a.withData})
+	return a.requestPreview(api.PreviewRequest{TTL: appspec.Duration(ttl), WithData: a.withData})
 }
 
 func (a *previewTarget) requestPreview(request api.PreviewRequest) error {
@@ -313,7 +314,7 @@ func (a *previewTarget) deploy(c change) error {
 
 // waitForPreview waits for the services that only wake up, and so have no rollout. As for start, they
 // must stay healthy for a moment.
-func (a *previewTarget) waitForPreview(specs []fsm.Spec) error {
+func (a *previewTarget) waitForPreview(specs []appspec.Spec) error {
 	lastPending := time.Now()
 	return await.Poll(a.ctx, a.Session, a.client, a.waitLimit, (*api.Client).Status, func(status api.Status) (string, error) {
 		pending, err := a.checkPreviewServices(specs, status)
@@ -327,7 +328,7 @@ func (a *previewTarget) waitForPreview(specs []fsm.Spec) error {
 }
 
 // checkPreviewServices returns what is pending until all services run, or why that is not to be expected.
-func (a *previewTarget) checkPreviewServices(specs []fsm.Spec, status api.Status) (pending string, err error) {
+func (a *previewTarget) checkPreviewServices(specs []appspec.Spec, status api.Status) (pending string, err error) {
 	for _, spec := range specs {
 		name, i := spec.NameInFile(), slices.IndexFunc(status.Services, func(s api.ServiceStatus) bool { return s.Name == spec.Name })
 		if i < 0 {

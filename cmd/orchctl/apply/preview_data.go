@@ -8,7 +8,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli/await"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const (
@@ -27,7 +27,8 @@ func (a *previewTarget) fillVolumes(c change) error {
 
 	var request api.PreviewDataRequest
 	for _, spec := range c.specs {
-		request.Services = append(request.Services, fsm.Spec{Name: spec.Name, Volumes: spec.Volumes, Nodes: spec.Nodes})
+		request.Services = append(request.Services, appspec.Spec{Name: spec.Name, Volumes: spec.Volumes,
+			Nodes: spec.Nodes})
 		for _, v := range spec.Volumes {
 			if err := a.reserveVolume(c.specs, v.Name); err != nil {
 				return fmt.Errorf("reserve volume %s: %w", v.Name, err)

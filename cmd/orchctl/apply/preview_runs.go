@@ -7,7 +7,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // restarts reports whether a service gets a new revision even if nothing has changed.
@@ -17,7 +17,7 @@ func (a *applier) restarts(service string) bool {
 
 // beforeBuild returns plans that restart the preview's services whose run or before command has failed.
 // A CI job is repeated for that purpose.
-func (a *previewTarget) beforeBuild(specs []fsm.Spec, plans []Result) ([]Result, error) {
+func (a *previewTarget) beforeBuild(specs []appspec.Spec, plans []Result) ([]Result, error) {
 	ctx, cancel := a.requestContext()
 	defer cancel()
 
@@ -48,8 +48,8 @@ var scratchDirectoryRE = regexp.MustCompile(`^(/var)?/(tmp|run|dev|cache|log)(/|
 
 // lostSeedWarnings names the stores that a run may seed and that a sleep empties, because waking repeats no
 // run. A store is a database, or a service that a run depends on and that needs no other.
-func lostSeedWarnings(specs []fsm.Spec, plans []Result) (warnings []string) {
-	hasRun := func(s fsm.Spec) bool { return s.RunOnce || len(s.Before) > 0 }
+func lostSeedWarnings(specs []appspec.Spec, plans []Result) (warnings []string) {
+	hasRun := func(s appspec.Spec) bool { return s.RunOnce || len(s.Before) > 0 }
 	seeded, anyRun := map[string]bool{}, slices.ContainsFunc(specs, hasRun)
 	for _, s := range slices.Backward(specs) { // dependencies come first
 		for name := range s.DependsOn {
@@ -58,7 +58,7 @@ func lostSeedWarnings(specs []fsm.Spec, plans []Result) (warnings []string) {
 	}
 
 	for i, s := range specs {
-		needsServer := slices.ContainsFunc(specs, func(o fsm.Spec) bool {
+		needsServer := slices.ContainsFunc(specs, func(o appspec.Spec) bool {
 			return !o.RunOnce && s.DependsOn[o.Name] != ""
 		})
 

@@ -10,6 +10,7 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // These variables have the URL of a preview and its host, for interpolation and in its containers.
@@ -25,7 +26,7 @@ type previewRewriter struct {
 	// main is the main web service, by its name in the file. rewrite chooses one if it is empty.
 	main string
 
-	original []fsm.Spec
+	original []appspec.Spec
 	notes    []string
 	// serviceURLs has the variables for the URL and the host of each web service.
 	serviceURLs map[string]string
@@ -71,12 +72,12 @@ func (r *previewRewriter) rewrite(file *specFile) (err error) {
 
 // setVariables gives every service the URL and host of the preview, and those of its web services if there
 // are several. Further variables for a single one would only replace the containers of existing previews.
-func (r *previewRewriter) setVariables(specs []fsm.Spec) {
+func (r *previewRewriter) setVariables(specs []appspec.Spec) {
 	scheme, _, _ := strings.Cut(r.URL, "://")
 	r.serviceURLs = map[string]string{}
 
 	variables := map[string]string{publicURLVariable: r.URL, publicHostVariable: r.host("")}
-	web := slices.DeleteFunc(slices.Clone(specs), func(s fsm.Spec) bool { return len(s.Hosts) == 0 })
+	web := slices.DeleteFunc(slices.Clone(specs), func(s appspec.Spec) bool { return len(s.Hosts) == 0 })
 	for _, s := range web {
 		suffix := "_" + strings.ToUpper(strings.ReplaceAll(s.Name, "-", "_"))
 		r.serviceURLs[publicURLVariable+suffix] = scheme + "://" + s.Hosts[0]
@@ -98,7 +99,7 @@ func (r *previewRewriter) setVariables(specs []fsm.Spec) {
 
 // restoreNamesInFile undoes the names in the output of 'orchctl get', which are those of the parent's
 // services and volumes.
-func restoreNamesInFile(specs []fsm.Spec) {
+func restoreNamesInFile(specs []appspec.Spec) {
 	services := map[string]string{}
 	for _, s := range specs {
 		services[s.Name] = s.NameInFile()
@@ -113,7 +114,7 @@ func restoreNamesInFile(specs []fsm.Spec) {
 		}
 		specs[i].Name = services[s.Name]
 		specs[i].DependsOn = renameDependencies(s.DependsOn, services)
-		specs[i].Separated = fsm.Separated{}
+		specs[i].Separated = appspec.Separated{}
 	}
 }
 
@@ -122,24 +123,24 @@ func (r *previewRewriter) host(service string) string {
 	return fsm.Preview{Parent: r.Parent, Name: r.Name}.Host(service, r.Domain)
 }
 
-func (r *previewRewriter) notef(s *fsm.Spec, format string, args ...any) {
+func (r *previewRewriter) notef(s *appspec.Spec, format string, args ...any) {
 	r.notes = append(r.notes, "service "+s.Name+": "+fmt.Sprintf(format, args...))
 }
 
 // isWeb reports whether a service has routes, or publishes its main port and serves HTTP there.
-func isWeb(s fsm.Spec) bool {
+func isWeb(s appspec.Spec) bool {
 	if s.Public() {
 		return true
 	}
-	return s.Protocol != fsm.TCP && slices.ContainsFunc(s.Ports, func(p fsm.PublishedPort) bool {
+	return s.Protocol != appspec.TCP && slices.ContainsFunc(s.Ports, func(p appspec.PublishedPort) bool {
 		return p.Address == "" && p.Container == s.WithDefaults().ContainerPort
 	})
 }
 
-func servesRootPath(s fsm.Spec) bool { return len(s.Routes) == 0 || slices.Contains(s.Routes, "/") }
+func servesRootPath(s appspec.Spec) bool { return len(s.Routes) == 0 || slices.Contains(s.Routes, "/") }
 
 // routeHosts returns the hosts of a service's routes. "" stands for every host.
-func routeHosts(s fsm.Spec) []string {
+func routeHosts(s appspec.Spec) []string {
 	if s.Public() && len(s.Hosts) == 0 {
 		return []string{""}
 	}
@@ -148,12 +149,12 @@ func routeHosts(s fsm.Spec) []string {
 
 // sitesOf returns the services whose hosts a web service is served on. One that has only some paths
 // stays with the service that has the rest of each host, or else with the first that has the host.
-func (r *previewRewriter) sitesOf(s fsm.Spec) (sites []string) {
+func (r *previewRewriter) sitesOf(s appspec.Spec) (sites []string) {
 	if servesRootPath(s) || !s.Public() {
 		return []string{s.Name}
 	}
 	for _, host := range routeHosts(s) {
-		sharing := slices.DeleteFunc(slices.Clone(r.original), func(other fsm.Spec) bool { return !slices.Contains(routeHosts(other), host) })
+		sharing := slices.DeleteFunc(slices.Clone(r.original), func(other appspec.Spec) bool { return !slices.Contains(routeHosts(other), host) })
 		if site := sharing[max(0, slices.IndexFunc(sharing, servesRootPath))].Name; !slices.Contains(sites, site) {
 			sites = append(sites, site)
 		}
@@ -164,8 +165,8 @@ func (r *previewRewriter) sitesOf(s fsm.Spec) (sites []string) {
 // chooseMain prefers routes to a published port, then the host with the fewest labels, and then a
 // service that no other web service depends on.
 func (r *previewRewriter) chooseMain() error {
-	sites := slices.DeleteFunc(slices.Clone(r.original), func(s fsm.Spec) bool { return !isWeb(s) || !slices.Contains(r.sitesOf(s), s.Name) })
-	rank := func(s fsm.Spec) []int {
+	sites := slices.DeleteFunc(slices.Clone(r.original), func(s appspec.Spec) bool { return !isWeb(s) || !slices.Contains(r.sitesOf(s), s.Name) })
+	rank := func(s appspec.Spec) []int {
 		const noRoutes = 1000
 		labels, dependents := noRoutes, 0
 		for _, host := range routeHosts(s) {
@@ -182,12 +183,12 @@ func (r *previewRewriter) chooseMain() error {
 	}
 
 	switch {
-	case r.main != "" && !slices.ContainsFunc(sites, func(s fsm.Spec) bool { return s.Name == r.main }):
+	case r.main != "" && !slices.ContainsFunc(sites, func(s appspec.Spec) bool { return s.Name == r.main }):
 		return fmt.Errorf("--web %s: expected a service of the file that has its own host or publishes an HTTP port", r.main)
 	case len(sites) == 0:
 		r.notes = append(r.notes, "no service has hosts or publishes an HTTP port, so the preview has no URL: reach it with 'orchctl forward'")
 	case r.main == "":
-		r.main = slices.MinFunc(sites, func(a, b fsm.Spec) int { return slices.Compare(rank(a), rank(b)) }).Name
+		r.main = slices.MinFunc(sites, func(a, b appspec.Spec) int { return slices.Compare(rank(a), rank(b)) }).Name
 	}
 
 	return nil
@@ -195,17 +196,17 @@ func (r *previewRewriter) chooseMain() error {
 
 // isParentHost reports whether the file gives a host to one of its services.
 func (r *previewRewriter) isParentHost(host string) bool {
-	host, _, _ = strings.Cut(fsm.NormalHost(host), ":")
-	return slices.ContainsFunc(r.original, func(s fsm.Spec) bool {
+	host, _, _ = strings.Cut(appspec.NormalHost(host), ":")
+	return slices.ContainsFunc(r.original, func(s appspec.Spec) bool {
 		return slices.ContainsFunc(s.Hosts, func(h string) bool {
-			suffix, wildcard := strings.CutPrefix(fsm.NormalHost(h), "*")
+			suffix, wildcard := strings.CutPrefix(appspec.NormalHost(h), "*")
 			return host == suffix || (wildcard && strings.HasSuffix(host, suffix))
 		})
 	}) && !strings.HasSuffix(host, "-"+r.Parent+"."+r.Domain)
 }
 
 // rewriteHosts gives a web service the preview's hosts, and deals with whatever names the parent's.
-func (r *previewRewriter) rewriteHosts(s *fsm.Spec) {
+func (r *previewRewriter) rewriteHosts(s *appspec.Spec) {
 	if isWeb(*s) {
 		sites := r.sitesOf(*s)
 		s.Hosts, s.Private = nil, false
@@ -241,7 +242,7 @@ func (r *previewRewriter) rewriteHosts(s *fsm.Spec) {
 }
 
 // leaveOutKeys removes what would compete with the parent, or act in its name.
-func (r *previewRewriter) leaveOutKeys(s *fsm.Spec) {
+func (r *previewRewriter) leaveOutKeys(s *appspec.Spec) {
 	var keys []string
 	leaveOut := func(present bool, key string) {
 		if present && !slices.Contains(keys, key) {
@@ -257,12 +258,12 @@ func (r *previewRewriter) leaveOutKeys(s *fsm.Spec) {
 
 	for i, v := range s.Volumes {
 		leaveOut(v.Backup != nil, "backups")
-		leaveOut(v.IfLost == fsm.IfLostRestore, "if_lost: restore")
+		leaveOut(v.IfLost == appspec.IfLostRestore, "if_lost: restore")
 		leaveOutBackup(&s.Volumes[i])
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(s.DependsOn)) {
-		if !slices.ContainsFunc(r.original, func(other fsm.Spec) bool { return other.Name == name }) { // it would mean the parent's
+		if !slices.ContainsFunc(r.original, func(other appspec.Spec) bool { return other.Name == name }) { // it would mean the parent's
 			leaveOut(true, "depends_on "+name+", which is not in the file")
 			delete(s.DependsOn, name)
 		}
@@ -273,23 +274,23 @@ func (r *previewRewriter) leaveOutKeys(s *fsm.Spec) {
 	}
 }
 
-func leaveOutBackup(v *fsm.Volume) {
+func leaveOutBackup(v *appspec.Volume) {
 	v.Backup, v.RestoreAfter = nil, 0
-	if v.IfLost == fsm.IfLostRestore {
+	if v.IfLost == appspec.IfLostRestore {
 		v.IfLost = ""
 	}
 }
 
-func (r *previewRewriter) limitResources(s *fsm.Spec) {
+func (r *previewRewriter) limitResources(s *appspec.Spec) {
 	if s.Scale.Min > 1 {
 		r.notef(s, "one container instead of %d", s.Scale.Min)
 	}
 
 	s.Scale.Min, s.Scale.Max, s.Source.DefaultScale = 1, 1, false
 	for i, v := range s.Volumes { // with an explicit scale, a spec's volume would get a directory on each node
-		declaresScope := func(other fsm.Spec) bool { same, _ := other.Volume(v.Name); return same.Scope != "" }
-		if !s.Source.Compose && v.IfLost != fsm.IfLostBegin && !slices.ContainsFunc(r.original, declaresScope) {
-			s.Volumes[i].Scope = fsm.ScopeCluster
+		declaresScope := func(other appspec.Spec) bool { same, _ := other.Volume(v.Name); return same.Scope != "" }
+		if !s.Source.Compose && v.IfLost != appspec.IfLostBegin && !slices.ContainsFunc(r.original, declaresScope) {
+			s.Volumes[i].Scope = appspec.ScopeCluster
 		}
 	}
 
@@ -298,7 +299,7 @@ func (r *previewRewriter) limitResources(s *fsm.Spec) {
 		r.notef(s, "%d MiB of memory instead of %d", fsm.MaxPreviewMemoryMiB, limits.MemoryMiB)
 		limits.MemoryMiB = fsm.MaxPreviewMemoryMiB
 	}
-	if limits.SwapMiB > fsm.MaxPreviewMemoryMiB || limits.SwapMiB == fsm.Unlimited {
+	if limits.SwapMiB > fsm.MaxPreviewMemoryMiB || limits.SwapMiB == appspec.Unlimited {
 		limits.SwapMiB = fsm.MaxPreviewMemoryMiB
 	}
 }

@@ -9,9 +9,10 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
-func previewSpec(t *testing.T, l *clitest.FakeLeader, name string) fsm.Spec {
+func previewSpec(t *testing.T, l *clitest.FakeLeader, name string) appspec.Spec {
 	t.Helper()
 	sv, ok := l.View().Service("staging-pr-1-" + name)
 	if !ok {
@@ -156,7 +157,7 @@ func TestPreviewOfTheParentsSpecsHasItsOwnNames(t *testing.T) {
 		"name: web\nimage: web\nhosts: [a.example]\ndepends_on: {db: started}\n"
 	clitest.WriteTestFile(t, "parent.yaml", specs)
 	clitest.MustRun(t, "apply", "-p", "staging", "-f", "parent.yaml")
-	if clitest.PreviewUp(t, specs); previewSpec(t, l, "db").Volumes[0].Scope != fsm.ScopeCluster {
+	if clitest.PreviewUp(t, specs); previewSpec(t, l, "db").Volumes[0].Scope != appspec.ScopeCluster {
 		t.Error("the volume does not have scope cluster, as that of the parent has")
 	}
 	clitest.PreviewUp(t, clitest.MustRun(t, "get", "-p", "staging"))
@@ -230,7 +231,7 @@ func TestEachWebServiceOfAPreviewHasVariables(t *testing.T) {
 	if strings.Contains(out, "ORCH_PUBLIC_HOST_WEB") {
 		t.Errorf("a variable is reported as missing:\n%s", out)
 	}
-	specs := map[string]fsm.Spec{}
+	specs := map[string]appspec.Spec{}
 	for _, sv := range l.View().ProjectServices(project) {
 		specs[sv.Spec.NameInFile()] = sv.Spec
 	}

@@ -9,18 +9,19 @@ import (
 	"orch/cmd/orchctl/apply/docker"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // localImage returns the name under which the image of a spec is built on this machine. That of an
 // isolated project is its own, because another project may build or look up the name in the file.
-func (a *applier) localImage(spec fsm.Spec) string {
+func (a *applier) localImage(spec appspec.Spec) string {
 	if a.isIsolated(spec.Project) {
 		return compose.ProjectImageName(spec.Project, spec.Image)
 	}
 	return spec.Image
 }
 
-func (a projectTarget) push(local string, spec fsm.Spec) (docker.PushResult, error) {
+func (a projectTarget) push(local string, spec appspec.Spec) (docker.PushResult, error) {
 	as := fsm.ProjectImageName{Name: spec.Image}
 	if a.isIsolated(spec.Project) {
 		as.Project = spec.Project
@@ -36,7 +37,7 @@ func (a projectTarget) push(local string, spec fsm.Spec) (docker.PushResult, err
 
 // withLocalNames returns the i-th build with the names that its image gets on this machine. It keeps
 // those of the file only if an open project or a later build needs them.
-func (a *applier) withLocalNames(builds imageBuilds, i int, specs []fsm.Spec) compose.Build {
+func (a *applier) withLocalNames(builds imageBuilds, i int, specs []appspec.Spec) compose.Build {
 	b := builds[i]
 	var names []string
 	needsPlain := slices.ContainsFunc(builds[i+1:], func(later compose.Build) bool { return buildsOn(later, b) })

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"orch/cmd/orchctl/compose"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestIsolatedBuildKeepsItsPlainNameOnlyIfNeeded(t *testing.T) {
@@ -23,7 +23,7 @@ func TestIsolatedBuildKeepsItsPlainNameOnlyIfNeeded(t *testing.T) {
 		{"blog", "FROM scratch\n", []string{"app"}},
 	} {
 		builds := imageBuilds{{Image: "app"}, {Image: "later", Recipe: compose.Recipe{InlineDockerfile: c.laterDockerfile}}}
-		b := a.withLocalNames(builds, 0, []fsm.Spec{{Project: c.project, Image: "app"}})
+		b := a.withLocalNames(builds, 0, []appspec.Spec{{Project: c.project, Image: "app"}})
 		if got := append([]string{b.Image}, b.Tags...); !slices.Equal(got, c.want) {
 			t.Errorf("%s, before %q: names = %v, want %v", c.project, c.laterDockerfile, got, c.want)
 		}

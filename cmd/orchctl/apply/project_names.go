@@ -8,6 +8,7 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The kinds of names that can clash.
@@ -30,7 +31,7 @@ type nameClash struct {
 
 // namedSpecs are the specs of a file with the names that they have in the cluster.
 type namedSpecs struct {
-	specs   []fsm.Spec
+	specs   []appspec.Spec
 	clashes []nameClash
 	notes   []string
 	// undecided has the volumes that restored data without a project may belong to.
@@ -57,7 +58,7 @@ func resolveNames(file specFile, owners api.Owners, adopt bool) namedSpecs {
 	r := nameResolver{file: file, owners: owners, adopt: adopt,
 		services: map[string]map[string]string{}, volumes: map[string]string{}, inFile: map[string]bool{}}
 	for _, spec := range file.specs {
-		known := owners.Separated[spec.Project].With(fsm.Separated{Services: r.services[spec.Project]}).With(spec.Separated)
+		known := owners.Separated[spec.Project].With(appspec.Separated{Services: r.services[spec.Project]}).With(spec.Separated)
 		r.services[spec.Project] = map[string]string{}
 		maps.Copy(r.services[spec.Project], known.Services)
 		r.inFile[kindService+spec.Name] = true
@@ -74,7 +75,7 @@ func resolveNames(file specFile, owners api.Owners, adopt bool) namedSpecs {
 	}
 
 	for i, spec := range r.specs {
-		r.specs[i].Separated = spec.Separated.With(fsm.Separated{Services: r.services[spec.Project]})
+		r.specs[i].Separated = spec.Separated.With(appspec.Separated{Services: r.services[spec.Project]})
 		r.specs[i].DependsOn = renameDependencies(spec.DependsOn, r.services[spec.Project])
 	}
 
@@ -82,7 +83,7 @@ func resolveNames(file specFile, owners api.Owners, adopt bool) namedSpecs {
 	return r.namedSpecs
 }
 
-func (r *nameResolver) serviceName(spec fsm.Spec) string {
+func (r *nameResolver) serviceName(spec appspec.Spec) string {
 	if r.isIsolated(spec.Project) {
 		return r.isolatedServiceName(spec)
 	}
@@ -115,7 +116,7 @@ func (r *nameResolver) serviceName(spec fsm.Spec) string {
 }
 
 // renameVolumes gives the project's own volumes in a spec their names in the cluster.
-func (r *nameResolver) renameVolumes(spec fsm.Spec) fsm.Spec {
+func (r *nameResolver) renameVolumes(spec appspec.Spec) appspec.Spec {
 	for i, v := range spec.Volumes {
 		key, own := v.Name, r.file.ownsVolume(v.Name) // open projects in one file share its volumes
 		if r.isIsolated(spec.Project) {
@@ -132,7 +133,7 @@ func (r *nameResolver) renameVolumes(spec fsm.Spec) fsm.Spec {
 		}
 		if name := r.volumes[key]; name != v.Name {
 			spec.Volumes[i].Name = name
-			spec.Separated = spec.Separated.With(fsm.Separated{Volumes: map[string]string{v.Name: name}})
+			spec.Separated = spec.Separated.With(appspec.Separated{Volumes: map[string]string{v.Name: name}})
 		}
 	}
 
@@ -159,7 +160,7 @@ func (r *nameResolver) volumeName(nameInFile, project string) string {
 // anonymousVolumes returns the anonymous volumes that a service keeps: those that it already has,
 // or all of them if it is new. Below fsm.VolumeLevel, a new volume would hide the image's files at
 // its path.
-func (r *nameResolver) anonymousVolumes(nameInFile string, spec fsm.Spec) (kept []fsm.Volume) {
+func (r *nameResolver) anonymousVolumes(nameInFile string, spec appspec.Spec) (kept []appspec.Volume) {
 	_, deployed := r.owners.Services[spec.Name]
 	for _, a := range r.file.anonymous {
 		name := cmp.Or(r.owners.Separated[spec.Project].Volumes[a.Volume.Name], a.Volume.Name)
@@ -203,7 +204,7 @@ func (r *nameResolver) ownersOf(kind, name string) (owners []string) {
 	return owners
 }
 
-func namesOfKind(s fsm.Separated, kind string) map[string]string {
+func namesOfKind(s appspec.Separated, kind string) map[string]string {
 	if kind == kindService {
 		return s.Services
 	}

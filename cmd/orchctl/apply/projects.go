@@ -14,6 +14,7 @@ import (
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/cli/selection"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // projectState is what one apply knows about projects.
@@ -75,7 +76,7 @@ func (a *applier) readOwners(ctx context.Context) (api.Owners, error) {
 	return owners, err
 }
 
-func projectsOf(specs []fsm.Spec) (projects []string) {
+func projectsOf(specs []appspec.Spec) (projects []string) {
 	for _, spec := range specs {
 		if spec.Project != "" && !slices.Contains(projects, spec.Project) {
 			projects = append(projects, spec.Project)
@@ -85,9 +86,9 @@ func projectsOf(specs []fsm.Spec) (projects []string) {
 }
 
 // readOnlyProjectsOf makes the node leave the services of the other projects out of its lists.
-func (a *applier) readOnlyProjectsOf(specs []fsm.Spec, more ...string) {
+func (a *applier) readOnlyProjectsOf(specs []appspec.Spec, more ...string) {
 	projects := append(projectsOf(specs), more...)
-	if slices.ContainsFunc(specs, func(s fsm.Spec) bool { return s.Project == "" }) {
+	if slices.ContainsFunc(specs, func(s appspec.Spec) bool { return s.Project == "" }) {
 		projects = append(projects, "")
 	}
 	a.ctx = api.WithProjects(a.ctx, projects)
@@ -111,7 +112,7 @@ func (a *applier) offerIsolation(file specFile) error {
 
 	for _, project := range projectsOf(file.specs) {
 		// Isolating it would copy the services that only get a project, without their data.
-		isRunning := slices.ContainsFunc(file.specs, func(s fsm.Spec) bool {
+		isRunning := slices.ContainsFunc(file.specs, func(s appspec.Spec) bool {
 			owner, exists := owners.Services[s.Name]
 			return s.Project == project && exists && owner == "" && file.mayAddProject(s)
 		})
@@ -166,7 +167,7 @@ func (a *applier) createProjects() error {
 
 // defineNames tells the cluster which names the file defines, so that none of them leads to another
 // project while its service does not run, and which volumes 'down --volumes' may delete.
-func (a *applier) defineNames(file specFile, specs []fsm.Spec) error {
+func (a *applier) defineNames(file specFile, specs []appspec.Spec) error {
 	if !a.projects.recorded {
 		return nil
 	}
@@ -202,7 +203,7 @@ func (a *applier) defineNames(file specFile, specs []fsm.Spec) error {
 
 // deletableVolumes says of each volume that the file knows whether it may be deleted with the project.
 // An orch spec cannot mark a volume as external, so only one that it gives the project's prefix counts.
-func (a *applier) deletableVolumes(file specFile, specs []fsm.Spec, project string) map[string]bool {
+func (a *applier) deletableVolumes(file specFile, specs []appspec.Spec, project string) map[string]bool {
 	deletable := map[string]bool{}
 	for _, spec := range specs {
 		if spec.Project != project {
@@ -223,7 +224,7 @@ func (a *applier) deletableVolumes(file specFile, specs []fsm.Spec, project stri
 
 // checkSharedUses leaves out of the plans what is adopted rather than shared. It also applies the
 // rule of isolated projects to those that the cluster does not have yet.
-func (a *applier) checkSharedUses(specs []fsm.Spec, plans []Result) error {
+func (a *applier) checkSharedUses(specs []appspec.Spec, plans []Result) error {
 	for i, spec := range specs {
 		p := &plans[i]
 		p.SharedUses = slices.DeleteFunc(p.SharedUses, func(u fsm.SharedUse) bool { return slices.Contains(a.projects.adoptedFrom, u.Project) })

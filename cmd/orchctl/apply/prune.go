@@ -10,10 +10,11 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // namesInFile returns the cluster's names for the services of a file, including the skipped ones.
-func namesInFile(specs []fsm.Spec, skipped []string) (inFile []string) {
+func namesInFile(specs []appspec.Spec, skipped []string) (inFile []string) {
 	for _, s := range specs {
 		inFile = append(inFile, s.Name)
 	}
@@ -25,7 +26,7 @@ func namesInFile(specs []fsm.Spec, skipped []string) (inFile []string) {
 
 // planDeletions returns the plans for the services that --prune deletes. Like Compose's
 // --remove-orphans, it keeps the skipped services, which are still in the file.
-func (a *applier) planDeletions(specs []fsm.Spec, skipped []string) (plans []Result, err error) {
+func (a *applier) planDeletions(specs []appspec.Spec, skipped []string) (plans []Result, err error) {
 	inFile := namesInFile(specs, skipped)
 	ctx, cancel := a.requestContext()
 	defer cancel()

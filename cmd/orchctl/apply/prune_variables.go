@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"orch/cmd/orchctl/cli/selection"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // PrunedVariables are the variables that 'orchctl env' has given a service which --prune removes.
@@ -19,7 +19,7 @@ type PrunedVariables struct {
 }
 
 // addPrunedVariables completes the plans of deletions. plans are those of specs.
-func (a *applier) addPrunedVariables(specs []fsm.Spec, plans, deletions []Result) error {
+func (a *applier) addPrunedVariables(specs []appspec.Spec, plans, deletions []Result) error {
 	if len(deletions) == 0 {
 		return nil
 	}
@@ -50,7 +50,7 @@ func (a *applier) addPrunedVariables(specs []fsm.Spec, plans, deletions []Result
 }
 
 // lacksVariables reports whether a new service would start without one of these variables.
-func lacksVariables(all []selection.ServiceVariables, spec fsm.Spec, names []string) bool {
+func lacksVariables(all []selection.ServiceVariables, spec appspec.Spec, names []string) bool {
 	var has []string
 	for _, v := range all {
 		if v.Project == spec.Project && (v.Service == spec.Name || v.Service == spec.NameInFile()) {

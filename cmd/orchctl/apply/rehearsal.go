@@ -12,6 +12,7 @@ import (
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const (
@@ -56,14 +57,14 @@ func (t *rehearsalTarget) lockNames(in compose.Input) ([]string, error) {
 	return t.projectTarget.lockNames(in)
 }
 
-func (t *rehearsalTarget) beforeBuild(specs []fsm.Spec, plans []Result) ([]Result, error) {
+func (t *rehearsalTarget) beforeBuild(specs []appspec.Spec, plans []Result) ([]Result, error) {
 	return plans, t.create(specs)
 }
 
 // create creates the rehearsal, which holds the images until they are deployed.
-func (t *rehearsalTarget) create(specs []fsm.Spec) error {
+func (t *rehearsalTarget) create(specs []appspec.Spec) error {
 	projects := projectsOf(specs)
-	if len(projects) != 1 || slices.ContainsFunc(specs, func(s fsm.Spec) bool { return s.Project == "" }) {
+	if len(projects) != 1 || slices.ContainsFunc(specs, func(s appspec.Spec) bool { return s.Project == "" }) {
 		return errors.New("a rehearsal copies one project, which all services must be in: set project, or pass -p")
 	}
 
@@ -71,7 +72,7 @@ func (t *rehearsalTarget) create(specs []fsm.Spec) error {
 	defer cancel()
 
 	name := newCopyName("rehearsal")
-	info, err := t.client.PutRehearsal(ctx, projects[0], name, fsm.Duration(rehearsalTTL))
+	info, err := t.client.PutRehearsal(ctx, projects[0], name, appspec.Duration(rehearsalTTL))
 	switch {
 	case errors.Is(err, fsm.ErrLevel):
 		return fmt.Errorf("a rehearsal needs a cluster at level %d, so upgrade all nodes: %w", fsm.DeploymentLevel, err)
@@ -89,12 +90,12 @@ func (t *rehearsalTarget) create(specs []fsm.Spec) error {
 }
 
 // builtName differs from the project's, because this machine's engine may also be a node's.
-func (t *rehearsalTarget) builtName(spec fsm.Spec) string {
+func (t *rehearsalTarget) builtName(spec appspec.Spec) string {
 	return compose.ProjectImageName(spec.Project+"-rehearsal", spec.Image)
 }
 
 // push leaves the project's names as they are. From now on, its plans and applies name the image by its key.
-func (t *rehearsalTarget) push(local string, spec fsm.Spec) (docker.PushResult, error) {
+func (t *rehearsalTarget) push(local string, spec appspec.Spec) (docker.PushResult, error) {
 	as := fsm.ProjectImageName{Project: t.info.Project, Name: spec.Image}
 	result, err := docker.Push(t.ctx, t.Session, t.client, local, as)
 	if t.promotion.keys == nil {

@@ -14,7 +14,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli/await"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // rehearsedService is a service of a rehearsal.
@@ -51,7 +51,8 @@ func (t *rehearsalTarget) rehearse(c change) error {
 	t.printMigrationTimes(out, services)
 	switch {
 	case err == nil:
-		fmt.Fprintf(out, "the rehearsal succeeded in %s\n", fsm.FormatDuration(time.Since(began).Round(time.Second)))
+		fmt.Fprintf(out, "the rehearsal succeeded in %s\n",
+			appspec.FormatDuration(time.Since(began).Round(time.Second)))
 		return nil
 	case t.ctx.Err() != nil:
 		return fmt.Errorf("the rehearsal was interrupted, and project %s was not changed", t.info.Parent)
@@ -95,7 +96,7 @@ func (t *rehearsalTarget) addServices(c change) (services []rehearsedService, er
 	changes := map[string]bool{}
 	for _, spec := range specs {
 		o, changed := api.ApplyOptions{KeepImage: true}, false
-		if i := slices.IndexFunc(c.specs, func(s fsm.Spec) bool { return s.Name == spec.Name }); i >= 0 {
+		if i := slices.IndexFunc(c.specs, func(s appspec.Spec) bool { return s.Name == spec.Name }); i >= 0 {
 			o, changed = t.options(c.specs, i), !c.plans[i].Idle()
 			o.Digest = c.plans[i].Digest
 		}
@@ -119,7 +120,7 @@ func (t *rehearsalTarget) addServices(c change) (services []rehearsedService, er
 }
 
 // specsAfter returns the specs of the file and of the project's other running services, dependencies first.
-func (t *rehearsalTarget) specsAfter(c change) ([]fsm.Spec, error) {
+func (t *rehearsalTarget) specsAfter(c change) ([]appspec.Spec, error) {
 	ctx, cancel := t.requestContext()
 	defer cancel()
 

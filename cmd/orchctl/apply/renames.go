@@ -13,6 +13,7 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // outsideServices are the services that an apply does not create or update. To the cluster, a renamed
@@ -21,12 +22,12 @@ type outsideServices struct {
 	owners api.Owners
 	// notInFile names those of the file's projects that have left the file, whether they are pruned or not.
 	notInFile []string
-	specs     []fsm.Spec             // of those that may be the old self of a service with volumes
+	specs     []appspec.Spec         // of those that may be the old self of a service with volumes
 	current   map[string]fsm.Service // of the applied services that have such volumes, as they run now
 	warnings  map[string][]string    // Result.OtherWriters, by service
 }
 
-func (o *outsideServices) read(ctx context.Context, c *api.Client, specs []fsm.Spec, skipped []string) (err error) {
+func (o *outsideServices) read(ctx context.Context, c *api.Client, specs []appspec.Spec, skipped []string) (err error) {
 	*o = outsideServices{current: map[string]fsm.Service{}, warnings: map[string][]string{}}
 	if o.owners, err = c.Owners(ctx); err != nil || len(specs) == 0 {
 		return err
@@ -40,10 +41,13 @@ func (o *outsideServices) read(ctx context.Context, c *api.Client, specs []fsm.S
 		}
 
 		matters := func(volume string) bool {
-			return hasLeft || slices.ContainsFunc(specs, func(s fsm.Spec) bool { _, ok := s.Volume(volume); return ok })
+			return hasLeft || slices.ContainsFunc(specs, func(s appspec.Spec) bool {
+				_, ok := s.Volume(volume)
+				return ok
+			})
 		}
 
-		applied := slices.ContainsFunc(specs, func(s fsm.Spec) bool { return s.Name == name })
+		applied := slices.ContainsFunc(specs, func(s appspec.Spec) bool { return s.Name == name })
 		if !slices.ContainsFunc(o.owners.Mounts[name], matters) {
 			continue
 		}
@@ -62,7 +66,7 @@ func (o *outsideServices) read(ctx context.Context, c *api.Client, specs []fsm.S
 
 // checkRenames finds the other writers of the volumes that the specs begin to mount, and refuses one
 // that looks like the same service. One that the file skips counts too, because --prune keeps it running.
-func (a *applier) checkRenames(file specFile, specs []fsm.Spec) (err error) {
+func (a *applier) checkRenames(file specFile, specs []appspec.Spec) (err error) {
 	ctx, cancel := a.requestContext()
 	defer cancel()
 
@@ -105,12 +109,12 @@ func CheckRollback(ctx context.Context, c *api.Client, p api.RollbackPlan, warni
 	var o outsideServices
 	spec, err := c.Spec(ctx, p.Service, p.To)
 	if err == nil {
-		err = o.read(ctx, c, []fsm.Spec{spec}, nil)
+		err = o.read(ctx, c, []appspec.Spec{spec}, nil)
 	}
 
 	for _, other := range o.specs {
 		switch warning := secondWriterWarning(o.current[spec.Name], spec, other, nil); {
-		case warning != "" && sameProgram(spec, other, spec.Pull == fsm.PullNever):
+		case warning != "" && sameProgram(spec, other, spec.Pull == appspec.PullNever):
 			err = errors.Join(err, fmt.Errorf("%s%s. If both are meant to write there, apply the earlier file "+
 				"with --share", warning, renameAdvice(spec, other)))
 		case warning != "":
@@ -130,7 +134,7 @@ func CheckRestoredRenames(snapshot, cluster *fsm.State) (err error) {
 			current, _ := cluster.Service(sv.Name)
 			warning := secondWriterWarning(current, sv.Spec, other.Spec, nil)
 			bothRun := !restored && !other.Removing && !sv.Removing
-			if warning != "" && bothRun && sameProgram(sv.Spec, other.Spec, sv.Spec.Pull == fsm.PullNever) {
+			if warning != "" && bothRun && sameProgram(sv.Spec, other.Spec, sv.Spec.Pull == appspec.PullNever) {
 				err = errors.Join(err, errors.New(warning+renameAdvice(sv.Spec, other.Spec)))
 			}
 		}
@@ -138,7 +142,7 @@ func CheckRestoredRenames(snapshot, cluster *fsm.State) (err error) {
 	return err
 }
 
-func renameAdvice(spec, other fsm.Spec) string {
+func renameAdvice(spec, other appspec.Spec) string {
 	if other.Project != spec.Project && other.Project != "" {
 		other.Name += " -p " + other.Project
 	}
@@ -147,13 +151,13 @@ func renameAdvice(spec, other fsm.Spec) string {
 
 // secondWriterWarning describes a single-writer volume that spec, unlike the service's current one, writes
 // to at the same path as other, or returns "". The volumes of directories always count.
-func secondWriterWarning(current fsm.Service, spec, other fsm.Spec, directories []string) string {
+func secondWriterWarning(current fsm.Service, spec, other appspec.Spec, directories []string) string {
 	for _, v := range spec.Volumes {
 		theirs, shared := other.Volume(v.Name)
 		was, had := current.Spec.Volume(v.Name)
 		isNew := !had || current.Removing || was.ReadOnly || path.Clean(was.Target) != path.Clean(v.Target)
 		bothWrite := shared && !v.ReadOnly && !theirs.ReadOnly && path.Clean(v.Target) == path.Clean(theirs.Target)
-		isCache := theirs.Scope == fsm.ScopeNode || (theirs.Scope == "" && theirs.IfLost == fsm.IfLostBegin)
+		isCache := theirs.Scope == appspec.ScopeNode || (theirs.Scope == "" && theirs.IfLost == appspec.IfLostBegin)
 		single := hasOneWriter(spec, v) || hasOneWriter(other, theirs) || slices.Contains(directories, v.Name)
 		if isNew && bothWrite && single && !isCache {
 			return fmt.Sprintf("service %s would write to volume %s at %s beside service %s, and two writers corrupt "+
@@ -164,16 +168,16 @@ func secondWriterWarning(current fsm.Service, spec, other fsm.Spec, directories 
 }
 
 // hasOneWriter reports whether a service has at most one container for each directory of a volume.
-func hasOneWriter(spec fsm.Spec, v fsm.Volume) bool {
+func hasOneWriter(spec appspec.Spec, v appspec.Volume) bool {
 	hasOneContainer := spec.Scale.Max == 1 || spec.Source.DefaultScale
-	isPerReplica := v.Scope == fsm.ScopeReplica || (v.Scope == "" && v.IfLost == fsm.IfLostWait)
+	isPerReplica := v.Scope == appspec.ScopeReplica || (v.Scope == "" && v.IfLost == appspec.IfLostWait)
 	return hasOneContainer || isPerReplica
 }
 
 // sameProgram reports whether two services have the same image, whatever its tag, or are both built,
 // in which case the images are named after the services. A build leaves 'pull: never' in its spec.
-func sameProgram(spec, other fsm.Spec, built bool) bool {
-	bothBuilt := built && other.Pull == fsm.PullNever
+func sameProgram(spec, other appspec.Spec, built bool) bool {
+	bothBuilt := built && other.Pull == appspec.PullNever
 	if spec.Image == other.Image || bothBuilt {
 		return true
 	}
@@ -183,7 +187,7 @@ func sameProgram(spec, other fsm.Spec, built bool) bool {
 }
 
 // addOutsideServices adds to the plans of specs what the other services mean for them.
-func (a *applier) addOutsideServices(file specFile, specs []fsm.Spec, plans []Result) {
+func (a *applier) addOutsideServices(file specFile, specs []appspec.Spec, plans []Result) {
 	for i, spec := range specs {
 		plans[i].OtherWriters = a.outside.warnings[spec.Name]
 		if i == 0 && !a.prune {
@@ -198,9 +202,9 @@ func (a *applier) addOutsideServices(file specFile, specs []fsm.Spec, plans []Re
 }
 
 // noteEmptyVolumes warns of new volumes that replace those of a service's old self, as anonymous ones do.
-func (o outsideServices) noteEmptyVolumes(volumes []api.PlanVolume, old fsm.Spec) {
+func (o outsideServices) noteEmptyVolumes(volumes []api.PlanVolume, old appspec.Spec) {
 	for i, v := range volumes {
-		j := slices.IndexFunc(old.Volumes, func(theirs fsm.Volume) bool { return theirs.Target == v.Target })
+		j := slices.IndexFunc(old.Volumes, func(theirs appspec.Volume) bool { return theirs.Target == v.Target })
 		isNew := len(o.owners.Volumes[v.Name]) == 0 && !v.HasData
 		if j >= 0 && isNew && slices.Contains(o.notInFile, old.Name) {
 			volumes[i].Warning, volumes[i].Note = true, fmt.Sprintf("the service starts with this empty volume, and "+

@@ -8,6 +8,7 @@ import (
 
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // writeServices writes the Compose file of project shop, with the volumes data and pgdata.
@@ -240,7 +241,8 @@ func TestPreviewReplacesARenamedService(t *testing.T) {
 
 func TestPlanListsServicesOutsideTheFileOnce(t *testing.T) {
 	c := clitest.NewVolumeCluster(t)
-	c.Commit(fsm.PutService{Spec: fsm.Spec{Name: "blog", Project: "blog", Image: "x", Private: true}.WithDefaults()})
+	c.Commit(fsm.PutService{Spec: appspec.Spec{Name: "blog", Project: "blog", Image: "x",
+		Private: true}.WithDefaults()})
 	writeServices(t, oldDB, "cron: {image: x}", "web: {image: x}", "debug: {image: x}")
 	clitest.MustRun(t, "apply")
 	writeServices(t, "backup: {image: restic, volumes: ['data:/data']}", "web: {image: x}", "debug: {image: x, profiles: [debug]}")
@@ -293,7 +295,7 @@ func TestPlanSaysThatAServiceLeavesItsData(t *testing.T) {
 	if out := clitest.MustRun(t, "apply", "--dry-run"); strings.Contains(out, "the service starts with") {
 		t.Errorf("a restored volume is called empty:\n%s", out)
 	}
-	c.Deploy("other", fsm.ScopeCluster, "pgdata")
+	c.Deploy("other", appspec.ScopeCluster, "pgdata")
 	c.Start("other", 1, "n1")
 	wantLeaves("db: {image: store, volumes: ['pgdata:/data']}", "empty", false)
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Backups of earlier releases name no project, so only a restored volume's name hints at its owner.
@@ -85,7 +86,7 @@ func (r *nameResolver) restoredVolumeName(nameInFile, project string) string {
 
 // checkKeptName refuses a volume that keeps its name, if the user has chosen another, or if the project's
 // restored data have the name that isolation gave them. The service would start without those data.
-func (r *nameResolver) checkKeptName(spec fsm.Spec, volume string) {
+func (r *nameResolver) checkKeptName(spec appspec.Spec, volume string) {
 	restored := r.owners.Separated[spec.Project].Volumes[volume]
 	switch chosen := r.file.volumeChoices[volume]; {
 	case chosen == volume:
@@ -168,7 +169,7 @@ func (a *applier) describeRestored(c restoredChoice) (string, error) {
 
 // hasBackups reports whether the repository has backups of a volume, or of its first replica.
 func (a *applier) hasBackups(volume string) (bool, error) {
-	for _, key := range []string{volume, fsm.VolumeKey(volume, 1)} {
+	for _, key := range []string{volume, appspec.VolumeKey(volume, 1)} {
 		list, err := a.client.VolumeBackups(a.ctx, key) // the node limits the time
 		if list.Error != "" {
 			err = errors.New(list.Error)

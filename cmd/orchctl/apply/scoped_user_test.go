@@ -10,11 +10,12 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
-func stagingSpec() fsm.Spec {
-	return fsm.Spec{Name: "staging-app", Project: "staging", Image: "app:1", Hosts: []string{"app.staging.test"},
-		Separated: fsm.Separated{Services: map[string]string{"app": "staging-app"}}}
+func stagingSpec() appspec.Spec {
+	return appspec.Spec{Name: "staging-app", Project: "staging", Image: "app:1", Hosts: []string{"app.staging.test"},
+		Separated: appspec.Separated{Services: map[string]string{"app": "staging-app"}}}
 }
 
 func TestScopedApplyIsRefused(t *testing.T) {
@@ -22,33 +23,37 @@ func TestScopedApplyIsRefused(t *testing.T) {
 	withSecret := stagingSpec()
 	withSecret.SecretEnv = map[string]string{"PASSWORD": "of an earlier staging-app"}
 	withSecret, _ = c.Seal(withSecret)
-	type spec = fsm.Spec
+	type spec = appspec.Spec
 	type options = api.ApplyOptions
 	for _, x := range []struct {
 		want string
 		edit func(*spec, *options)
 	}{
-		{"names no project", func(s *spec, _ *options) { s.Project, s.Separated = "", fsm.Separated{} }},
+		{"names no project", func(s *spec, _ *options) { s.Project, s.Separated = "", appspec.Separated{} }},
 		{"is for project shop", func(s *spec, _ *options) { s.Project = "shop" }},
 		{"--share", func(_ *spec, o *options) { o.Share = true }},
 		{"snapshot", func(_ *spec, o *options) { o.Shadowed = true }},
 		{"every host", func(s *spec, _ *options) { s.Hosts = nil }},
 		{"set x-orch: {hosts: [HOST]}", func(s *spec, _ *options) { s.Hosts, s.Source.Compose = nil, true }},
 		{"has the host shop.test", func(s *spec, _ *options) { s.Hosts = append(s.Hosts, "shop.test") }},
-		{"publishes port 5432", func(s *spec, _ *options) { s.Ports = []fsm.PublishedPort{{Public: 5432, Container: 1}} }},
-		{"publishes port 5433", func(s *spec, _ *options) { s.Hosts, s.Protocol, s.PublicPort = nil, fsm.TCP, 5433 }},
-		{"port 6001 is in use outside", func(s *spec, _ *options) { s.Ports = []fsm.PublishedPort{{Public: 6001, Container: 1}} }},
+		{"publishes port 5432", func(s *spec, _ *options) { s.Ports = []appspec.PublishedPort{{Public: 5432, Container: 1}} }},
+		{"publishes port 5433", func(s *spec, _ *options) {
+			s.Hosts, s.Protocol, s.PublicPort = nil, appspec.TCP, 5433
+		}},
+		{"port 6001 is in use outside", func(s *spec, _ *options) { s.Ports = []appspec.PublishedPort{{Public: 6001, Container: 1}} }},
 		{"host taken.staging.test is in use outside", func(s *spec, o *options) { s.Hosts, o.RoutesFreed = []string{"taken.staging.test"}, true }},
 		{"host *.staging.test is in use outside", func(s *spec, _ *options) { s.Hosts, s.Routes = []string{"*.staging.test"}, []string{"/login"} }},
 		{"the name staging-old is in use outside", func(s *spec, _ *options) {
 			s.Name, s.Separated.Services = "staging-old", map[string]string{"old": "staging-old"}
 		}},
-		{"host path", func(s *spec, _ *options) { s.Mounts = []fsm.Mount{{Source: "/srv", Target: "/srv"}} }},
-		{"does not belong", func(s *spec, _ *options) { s.Volumes = []fsm.Volume{{Name: "data", Target: "/data"}} }},
+		{"host path", func(s *spec, _ *options) { s.Mounts = []appspec.Mount{{Source: "/srv", Target: "/srv"}} }},
+		{"does not belong", func(s *spec, _ *options) {
+			s.Volumes = []appspec.Volume{{Name: "data", Target: "/data"}}
+		}},
 		{"does not belong", func(s *spec, _ *options) { s.Separated.Volumes = map[string]string{"orphan": "staging-orphan"} }},
 		{"no such service", func(s *spec, _ *options) { s.DependsOn = map[string]string{"db": "started:optional"} }},
 		{"sealed value", func(s *spec, _ *options) { s.SecretEnv = withSecret.SecretEnv }},
-		{"no reachable node has", func(s *spec, _ *options) { s.Bundles = []fsm.Bundle{clitest.ProductionBundle} }},
+		{"no reachable node has", func(s *spec, _ *options) { s.Bundles = []appspec.Bundle{clitest.ProductionBundle} }},
 		{"another project's", func(s *spec, _ *options) { s.Image = fsm.ImageKeyPrefix + "0123456789ab" }},
 		{"another project's", func(s *spec, _ *options) { s.Image = "docker.io/orch/c1:0123" }},
 		{"orchctl push -p staging", func(s *spec, o *options) { s.Image, o.KeepImage = "built", true }},
@@ -68,7 +73,7 @@ func TestScopedApplyIsRefused(t *testing.T) {
 func TestScopedUserMustHaveAnImageOrBundleToUseIt(t *testing.T) {
 	_, client := clitest.ServeStaging(t)
 	ctx, spec := t.Context(), stagingSpec()
-	spec.Image, spec.Bundles = "built", []fsm.Bundle{clitest.ProductionBundle}
+	spec.Image, spec.Bundles = "built", []appspec.Bundle{clitest.ProductionBundle}
 	if found, err := client.ReplicateBundle(ctx, clitest.ProductionBundle.Digest); found || err != nil {
 		t.Errorf("production's bundle: found = %t, %v; want it hidden", found, err)
 	}

@@ -9,7 +9,7 @@ import (
 	"orch/agent/api/specfile"
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/compose"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Options are the choices that another command has when it applies specs.
@@ -22,7 +22,7 @@ type Options struct {
 
 // Specs applies specs that a command has made, with all the steps of 'orchctl apply' but without a prompt.
 // Their names are the cluster's, whatever the project of the session. It leaves c open.
-func Specs(ctx context.Context, session cli.Session, c *api.Client, specs []fsm.Spec, o Options) error {
+func Specs(ctx context.Context, session cli.Session, c *api.Client, specs []appspec.Spec, o Options) error {
 	var input compose.Input
 	for _, spec := range specs { // as files, they get the same defaults and checks as a user's
 		content, err := specfile.Marshal(specfile.Normalize(spec))
@@ -52,11 +52,11 @@ func Specs(ctx context.Context, session cli.Session, c *api.Client, specs []fsm.
 
 // Quietly applies a complete spec without a prompt and without output on stdout. Unlike Specs, it takes no
 // lock and no checkpoint, and replaces a service of that name in any project.
-func Quietly(ctx context.Context, session cli.Session, c *api.Client, spec fsm.Spec) error {
+func Quietly(ctx context.Context, session cli.Session, c *api.Client, spec appspec.Spec) error {
 	session.Stdout = io.Discard
 	a := &applier{Session: &session, ctx: ctx, client: c}
 	a.settings = settings{yes: true, clash: clashChoice{adopt: true}}
-	specs := []fsm.Spec{spec}
+	specs := []appspec.Spec{spec}
 	draft, err := a.build(specFile{}, specs)
 	if err != nil {
 		return err

@@ -15,6 +15,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -52,7 +53,7 @@ func TestWaitIncludesContainersThatHoldPublishedPorts(t *testing.T) {
 		json.NewEncoder(w).Encode([]api.Row{{Service: "db", Number: 1, Port: 8079 + int(polls.Add(1))}})
 	}))
 	defer server.Close()
-	specs := []fsm.Spec{{Name: "web", Ports: []fsm.PublishedPort{{Public: 8080, Container: 80}}}}
+	specs := []appspec.Spec{{Name: "web", Ports: []appspec.PublishedPort{{Public: 8080, Container: 80}}}}
 	err := newTestApplier(t, server).waitForPublishedPorts(specs, time.Now().Add(time.Minute))
 	if err != nil || polls.Load() != 2 {
 		t.Errorf("error = %v after %d polls, want success once the container has left port 8080", err, polls.Load())

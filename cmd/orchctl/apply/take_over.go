@@ -16,6 +16,7 @@ import (
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // takeOverTarget is the target of --take-over. It asks for confirmation before it builds, and stops the old
@@ -86,7 +87,7 @@ func (a *applier) takeOverFrom(input compose.Input, c change, volumes imageVolum
 }
 
 // explainEarlierStop adds the way back to the error of a run that has found the old application stopped.
-func (t *takeOverTarget) explainEarlierStop(err error, specs []fsm.Spec) error {
+func (t *takeOverTarget) explainEarlierStop(err error, specs []appspec.Spec) error {
 	if err == nil || t.stopping || t.applying {
 		return err
 	}
@@ -133,7 +134,7 @@ func (t *takeOverTarget) planServices(c change, volumes imageVolumes) (plans []R
 		_, exists := volumes.owners.Services[spec.Name]
 		if paths := t.move.ImageVolumes(c.file.origins[spec.NameInFile()].Name); paths != nil && !exists {
 			declared[i] = paths
-			c.specs[i].Pull = fsm.PullNever
+			c.specs[i].Pull = appspec.PullNever
 			defer func() { c.specs[i].Pull = spec.Pull }()
 		}
 	}
@@ -171,9 +172,9 @@ func (t *takeOverTarget) planServices(c change, volumes imageVolumes) (plans []R
 }
 
 // storesPath reports whether a VOLUME at target needs no volume of its own, by the rule of the cluster's plans.
-func storesPath(spec fsm.Spec, target string) bool {
+func storesPath(spec appspec.Spec, target string) bool {
 	for dir := target; dir != "/"; dir = path.Dir(dir) {
-		if slices.ContainsFunc(spec.Volumes, func(v fsm.Volume) bool { return v.Target == dir }) {
+		if slices.ContainsFunc(spec.Volumes, func(v appspec.Volume) bool { return v.Target == dir }) {
 			return true
 		}
 		if dir == "/tmp" || mountsAt(spec, dir) {
@@ -219,7 +220,7 @@ func (t *takeOverTarget) describeFile(c change, directories []compose.LocalDirec
 	return file
 }
 
-func (t *takeOverTarget) chooseNodes(specs []fsm.Spec) error {
+func (t *takeOverTarget) chooseNodes(specs []appspec.Spec) error {
 	return t.move.ChooseNodes(t.ctx, func(volume string, nodes map[string]string) string {
 		return nodeOfGroup(specs, volume, nodes)
 	})
@@ -297,7 +298,7 @@ func (t *takeOverTarget) beginApply() error {
 }
 
 // checkBeforeStop repeats the checks of the plan, because a prompt and a build can take long.
-func (t *takeOverTarget) checkBeforeStop(specs []fsm.Spec) error {
+func (t *takeOverTarget) checkBeforeStop(specs []appspec.Spec) error {
 	for _, im := range t.movePlan.Imports {
 		if err := t.reserveVolume(specs, im.Volume); err != nil {
 			return fmt.Errorf("reserve volume %s: %w", im.Volume, err)
@@ -306,7 +307,7 @@ func (t *takeOverTarget) checkBeforeStop(specs []fsm.Spec) error {
 	return cmp.Or(t.chooseNodes(specs), t.move.Recheck(t.ctx), t.confirmLocks())
 }
 
-func (t *takeOverTarget) moveData(specs []fsm.Spec) error {
+func (t *takeOverTarget) moveData(specs []appspec.Spec) error {
 	if err := t.checkBeforeStop(specs); err != nil {
 		return fmt.Errorf("%v\nnothing was stopped", err)
 	}

@@ -12,6 +12,7 @@ import (
 	"orch/cmd/orchctl/cli/await"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func isPinned(image takeover.Image) bool { return strings.Contains(image.Name, "@") }
@@ -64,14 +65,14 @@ func (t *takeOverTarget) keyOf(image takeover.Image) (string, error) {
 	return local.Fingerprint, nil
 }
 
-func (t *takeOverTarget) push(local string, spec fsm.Spec) (docker.PushResult, error) {
+func (t *takeOverTarget) push(local string, spec appspec.Spec) (docker.PushResult, error) {
 	result, err := t.projectTarget.push(local, spec)
 	t.pushed = append(t.pushed, result.Key)
 	return result, err
 }
 
 // provideImages is step 2.
-func (t *takeOverTarget) provideImages(specs []fsm.Spec) (draft draftPlans, err error) {
+func (t *takeOverTarget) provideImages(specs []appspec.Spec) (draft draftPlans, err error) {
 	if !t.movePlan.OnlyApplies {
 		fmt.Fprintln(t.progress(), "step 2 of 5: sending the images to the nodes")
 		err = t.pushImages(specs)
@@ -96,14 +97,14 @@ func (t *takeOverTarget) provideImages(specs []fsm.Spec) (draft draftPlans, err 
 	return draft, t.waitForImages()
 }
 
-func (t *takeOverTarget) pushImages(specs []fsm.Spec) error {
+func (t *takeOverTarget) pushImages(specs []appspec.Spec) error {
 	if len(t.builds) > 0 {
 		if err := t.buildAndPush(t.builds, specs); err != nil {
 			return err
 		}
 	}
 	for _, image := range t.movePlan.Images {
-		as := fsm.Spec{Project: specs[0].Project, Image: image.Name}
+		as := appspec.Spec{Project: specs[0].Project, Image: image.Name}
 		if isPinned(image) { // a digest cannot be pushed, but the pull then finds all layers on the node
 			as.Image = compose.ProjectImageName(as.Project, image.Name)
 		}
@@ -115,10 +116,10 @@ func (t *takeOverTarget) pushImages(specs []fsm.Spec) error {
 }
 
 // overridePullPolicy gives the old image also to services with 'pull: always', which ignore pushed names.
-func (t *takeOverTarget) overridePullPolicy(specs []fsm.Spec) (err error) {
+func (t *takeOverTarget) overridePullPolicy(specs []appspec.Spec) (err error) {
 	t.promotion.keys = map[string]string{}
 	for _, image := range t.movePlan.Images {
-		alwaysPulls := func(s fsm.Spec) bool { return s.Image == image.Name && s.Pull == fsm.PullAlways }
+		alwaysPulls := func(s appspec.Spec) bool { return s.Image == image.Name && s.Pull == appspec.PullAlways }
 		if err == nil && !isPinned(image) && slices.ContainsFunc(specs, alwaysPulls) {
 			t.promotion.keys[image.Name], err = t.keyOf(image)
 		}

@@ -16,6 +16,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/apply/takeover"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func applierWithResponse(t *testing.T, response any) *applier {
@@ -79,7 +80,7 @@ func TestRefusalAfterKilledTakeOverHasWayBack(t *testing.T) {
 	}
 	for stopping, want := range map[bool]string{false: "--restart=always web &&\n    docker start web", true: "no room"} {
 		target := takeOverTarget{projectTarget: projectTarget{a}, move: move, stopping: stopping}
-		err := target.explainEarlierStop(errors.New("no room"), []fsm.Spec{{Project: "shop"}})
+		err := target.explainEarlierStop(errors.New("no room"), []appspec.Spec{{Project: "shop"}})
 		if !strings.HasSuffix(err.Error(), want) {
 			t.Errorf("stopping = %t: error = %v, want it to end with %q", stopping, err, want)
 		}

@@ -7,7 +7,7 @@ import (
 	"orch/cmd/orchctl/apply/docker"
 	"orch/cmd/orchctl/cli/selection"
 	"orch/cmd/orchctl/compose"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // target is where an apply takes effect: in the file's projects, in a preview, first in a rehearsal, or in place of
@@ -21,11 +21,11 @@ type target interface {
 	// isDisposable reports whether names and data are of no lasting interest, and so need no advice or checkpoint.
 	isDisposable() bool
 	// beforeBuild gets the first plans, and may replace them.
-	beforeBuild(specs []fsm.Spec, plans []Result) ([]Result, error)
+	beforeBuild(specs []appspec.Spec, plans []Result) ([]Result, error)
 	// builtName returns the name under which the image of a spec is built on this machine.
-	builtName(spec fsm.Spec) string
+	builtName(spec appspec.Spec) string
 	// push uploads a local image as the image of a spec.
-	push(local string, spec fsm.Spec) (docker.PushResult, error)
+	push(local string, spec appspec.Spec) (docker.PushResult, error)
 	afterBuild() error
 	// fillVolumes gives new volumes their data.
 	fillVolumes(c change) error
@@ -36,7 +36,7 @@ type target interface {
 // change is what an apply has planned.
 type change struct {
 	file    specFile
-	specs   []fsm.Spec
+	specs   []appspec.Spec
 	plans   []Result // those of specs, and then those of --prune
 	imports []compose.LocalDirectory
 }
@@ -72,9 +72,11 @@ func (t projectTarget) adapt(file *specFile) error {
 
 func (projectTarget) isDisposable() bool { return false }
 
-func (projectTarget) beforeBuild(_ []fsm.Spec, plans []Result) ([]Result, error) { return plans, nil }
+func (projectTarget) beforeBuild(_ []appspec.Spec, plans []Result) ([]Result, error) {
+	return plans, nil
+}
 
-func (t projectTarget) builtName(spec fsm.Spec) string { return t.localImage(spec) }
+func (t projectTarget) builtName(spec appspec.Spec) string { return t.localImage(spec) }
 
 func (projectTarget) afterBuild() error { return nil }
 

@@ -7,14 +7,14 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli/await"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // waits reports whether the command ends with the wait step.
 func (a *applier) waits() bool { return a.waitLimit != 0 && !a.dry }
 
 // wait waits until the services are rolled out and can be reached at their published ports.
-func (a *applier) wait(specs []fsm.Spec, plans []Result) error {
+func (a *applier) wait(specs []appspec.Spec, plans []Result) error {
 	a.locks.waiting.Store(true)
 	deadline := time.Now().Add(a.waitLimit)
 	watches, err := a.waitForRollouts(plans)
@@ -43,15 +43,15 @@ func (a *applier) waitForRollouts(plans []Result) (watches []*await.Rollout, err
 
 // waitForPublishedPorts waits until no container has a port that one of the specs publishes, because
 // its node cannot serve that port until then.
-func (a *applier) waitForPublishedPorts(specs []fsm.Spec, deadline time.Time) error {
-	if !slices.ContainsFunc(specs, fsm.Spec.PublishesContainerPort) {
+func (a *applier) waitForPublishedPorts(specs []appspec.Spec, deadline time.Time) error {
+	if !slices.ContainsFunc(specs, appspec.Spec.PublishesContainerPort) {
 		return nil
 	}
 	ctx := api.WithProjects(a.ctx, nil) // the container may be another project's
 	return await.PollUntil(ctx, a.Session, a.client, deadline, a.waitLimit, (*api.Client).PS, func(rows []api.Row) (string, error) {
 		for _, spec := range specs {
 			for _, row := range rows {
-				if row.Port == spec.PublicPort || slices.ContainsFunc(spec.Ports, func(p fsm.PublishedPort) bool { return p.Public == row.Port }) {
+				if row.Port == spec.PublicPort || slices.ContainsFunc(spec.Ports, func(p appspec.PublishedPort) bool { return p.Public == row.Port }) {
 					return fmt.Sprintf("service %s cannot be reached at port %d of %s until container %s/%d has moved off it",
 						spec.Name, row.Port, row.Node, row.Service, row.Number), nil
 				}

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // AcceptDays makes the duration flags of cmd and its subcommands accept a value such as 31d, and
@@ -34,7 +34,7 @@ func AcceptDays(cmd *cobra.Command) {
 type daysValue struct{ pflag.Value }
 
 func (v daysValue) Set(text string) error {
-	var d fsm.Duration
+	var d appspec.Duration
 	if d.UnmarshalText([]byte(text)) == nil {
 		text = time.Duration(d).String()
 	}
@@ -51,7 +51,7 @@ func (v daysValue) Set(text string) error {
 // DisplayValue shortens a value that is a serialized duration, such as 744h0m0s, and leaves others alone.
 func DisplayValue(value string) string {
 	if d, err := time.ParseDuration(value); err == nil && strings.HasSuffix(value, "m0s") {
-		return fsm.FormatDuration(d)
+		return appspec.FormatDuration(d)
 	}
 	return value
 }

@@ -7,6 +7,7 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func wantLines(t *testing.T, table string, want ...string) {
@@ -26,7 +27,7 @@ func TestServiceTable(t *testing.T) {
 			Inside: true, ContainerPort: 5432, Created: time.Now().AddDate(0, 0, -31).Add(-2 * time.Hour)},
 		{Name: "web", State: api.StateCrashing, Cause: "web/1:\t\x1b[2Jexit\ncode 1", Desired: 2, Image: "web:1", Min: 1, Max: 3,
 			Hosts: []string{"a.example", "b.example"}, Routes: []string{"/api"}, ScaleReason: "manually scaled to 2",
-			Ports: []fsm.PublishedPort{{Public: 8080, Container: 80}, {Public: 22, Container: 22, Address: fsm.LoopbackAddress}}},
+			Ports: []appspec.PublishedPort{{Public: 8080, Container: 80}, {Public: 22, Container: 22, Address: appspec.LoopbackAddress}}},
 	}
 	var table, wide strings.Builder
 	ServiceTable(&table, services, false)

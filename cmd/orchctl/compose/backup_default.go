@@ -9,7 +9,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"orch/agent/api/specfile"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // readDefaultBackup reads the backup of the top-level x-orch.
@@ -32,7 +32,7 @@ func (cr *converter) readDefaultBackup() {
 	probe := newSpecDraft(n.Line)
 	probe.set(n.Line, "probe", "name")
 	probe.set(n.Line, placeholderImage, "image")
-	probe.set(n.Line, []fsm.Volume{{Name: "data", Target: "/data"}}, "volumes")
+	probe.set(n.Line, []appspec.Volume{{Name: "data", Target: "/data"}}, "volumes")
 	addMappingKey(mappingValue(probe.root, "volumes").Content[0], "backup", &n)
 
 	spec, faults := specfile.ParseDocument(cr.file, probe.root)
@@ -48,12 +48,12 @@ func (cr *converter) readDefaultBackup() {
 
 // addDefaultBackup gives a volume of a draft the keys of the project's default that it does not set.
 func (cr *converter) addDefaultBackup(volume *yaml.Node, b *declaredBackup) {
-	var v fsm.Volume
+	var v appspec.Volume
 	if cr.defaultBackup == nil || isOff(b.keys["backup"]) || volume.Decode(&v) != nil { // the spec parser reports the last
 		return
 	}
 
-	hasDirectoryOnEachNode := v.Scope == fsm.ScopeNode || (v.IfLost == fsm.IfLostBegin && !v.BeginsEmpty())
+	hasDirectoryOnEachNode := v.Scope == appspec.ScopeNode || (v.IfLost == appspec.IfLostBegin && !v.BeginsEmpty())
 	switch {
 	case hasDirectoryOnEachNode:
 		return
@@ -77,13 +77,13 @@ func (cr *converter) addDefaultBackup(volume *yaml.Node, b *declaredBackup) {
 
 // generatedVolumeBackup returns the project's default for the volumes that are added to a spec later.
 // They are copied together with its other volumes, and so take their quiesce.
-func (cr *converter) generatedVolumeBackup(spec fsm.Spec) *fsm.Backup {
+func (cr *converter) generatedVolumeBackup(spec appspec.Spec) *appspec.Backup {
 	if cr.defaultBackup == nil {
 		return nil
 	}
 	backup := *cr.defaultBackup
 	for _, v := range spec.Volumes {
-		if v.Backup != nil && v.Backup.Method() != fsm.StandbyDump {
+		if v.Backup != nil && v.Backup.Method() != appspec.StandbyDump {
 			backup.Quiesce = v.Backup.Quiesce
 		}
 	}

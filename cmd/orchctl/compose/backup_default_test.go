@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
-func backupsByTarget(spec fsm.Spec) map[string]*fsm.Backup {
-	backups := map[string]*fsm.Backup{}
+func backupsByTarget(spec appspec.Spec) map[string]*appspec.Backup {
+	backups := map[string]*appspec.Backup{}
 	for _, v := range spec.Volumes {
 		backups[v.Target] = v.Backup
 	}
@@ -30,7 +30,7 @@ services:
     image: x
     volumes: [./uploads:/u, {type: bind, source: ./pg, target: /pg, x-orch: {backup: {dump: [pg_dumpall]}}}]
 `}))
-	for service, want := range map[string]map[string]*fsm.Backup{
+	for service, want := range map[string]map[string]*appspec.Backup{
 		"app": {"/u": {Keep: "14"}, "/etc/app": {}, "/pg": nil},
 		"db":  {"/u": {Keep: "14"}, "/pg": {Dump: []string{"pg_dumpall"}}},
 	} {
@@ -58,10 +58,10 @@ volumes:
   scratch: {x-orch: {backup: false}}
   theirs: {external: true}
 `}))
-	stopped := &fsm.Backup{Every: fsm.Duration(2 * time.Hour), Keep: "90d", Quiesce: fsm.QuiesceStop}
-	paused := &fsm.Backup{Every: stopped.Every, Keep: "90d", Quiesce: fsm.QuiescePause}
-	for service, want := range map[string]map[string]*fsm.Backup{
-		"app": {"/plain": stopped, "/uploads": stopped, "/dumped": {Every: fsm.Duration(6 * time.Hour), Keep: "90d", Dump: []string{"dump"}},
+	stopped := &appspec.Backup{Every: appspec.Duration(2 * time.Hour), Keep: "90d", Quiesce: appspec.QuiesceStop}
+	paused := &appspec.Backup{Every: stopped.Every, Keep: "90d", Quiesce: appspec.QuiescePause}
+	for service, want := range map[string]map[string]*appspec.Backup{
+		"app": {"/plain": stopped, "/uploads": stopped, "/dumped": {Every: appspec.Duration(6 * time.Hour), Keep: "90d", Dump: []string{"dump"}},
 			"/cache": nil, "/scratch": nil, "/theirs": nil, "/logs": nil},
 		"db":     {"/paused": paused},
 		"native": {"/own": stopped},
@@ -125,7 +125,7 @@ volumes:
   cache: {}
   data: {x-orch: {backup: {read_back: 30d}}}
 `}))
-	want := map[string]*fsm.Backup{"/a": {ReadBack: "off"}, "/b": {ReadBack: "30d"}}
+	want := map[string]*appspec.Backup{"/a": {ReadBack: "off"}, "/b": {ReadBack: "30d"}}
 	if got := backupsByTarget(findSpec(t, p, "app")); !reflect.DeepEqual(got, want) {
 		t.Errorf("backups = %+v, want %+v", got, want)
 	}

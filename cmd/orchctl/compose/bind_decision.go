@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"orch/agent/runner/bundles"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // decideDirectory sets what a directory becomes, and reports that.
@@ -198,7 +198,7 @@ func (cr *converter) leaveOutCode(dir *plannedDir) {
 	}
 }
 
-// needsUpgrade is the error for a mount that needs fsm.ComposeLevel.
+// needsUpgrade is the error for a mount that needs appspec.ComposeLevel.
 const needsUpgrade = "this mount needs a cluster that has finished its upgrade: run 'orchctl upgrade' to see what is missing, then 'orchctl upgrade --finish'"
 
 // mustExist reports whether the copy of a directory is expected to have files.
@@ -246,6 +246,6 @@ func (cr *converter) runsWithEmptyCopy(dir *plannedDir) bool {
 	digest := bundles.Digest(bundles.EmptyDirectory())
 	return slices.ContainsFunc(dir.uses, func(u *bindUse) bool {
 		spec, _ := cr.runningSpec(u.service.Name)
-		return slices.ContainsFunc(spec.Bundles, func(b fsm.Bundle) bool { return b.Target == u.target && b.Digest == digest })
+		return slices.ContainsFunc(spec.Bundles, func(b appspec.Bundle) bool { return b.Target == u.target && b.Digest == digest })
 	})
 }

@@ -15,15 +15,15 @@ import (
 
 	"orch/agent/api/specfile"
 	"orch/agent/runner/bundles"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // serviceMounts collects the mounts of one service, by their keys in the spec.
 type serviceMounts struct {
-	volumes []fsm.Volume
-	files   []fsm.File
-	bundles []fsm.Bundle
-	host    []fsm.Mount
+	volumes []appspec.Volume
+	files   []appspec.File
+	bundles []appspec.Bundle
+	host    []appspec.Mount
 	// toSeal has the targets of further files with secrets, and where the Compose file names them.
 	toSeal map[string][]string
 }
@@ -55,14 +55,14 @@ func (cr *converter) convertBindMount(s types.ServiceConfig, v types.ServiceVolu
 		cr.addError(socketRefusal(s), at...)
 	case source == "/etc/localtime" || source == "/etc/timezone":
 		if content := readTimeZone(source); len(content) > 0 { // otherwise this machine uses UTC, as images do
-			m.files = append(m.files, fsm.FileOf(target, content))
+			m.files = append(m.files, appspec.FileOf(target, content))
 		}
 	case local || isFile(source):
 		cr.mountFile(s, v, m, at)
 	case source == "/":
 		cr.addError("the root directory of a node cannot be mounted: mount the directories that are needed, and allow each with 'orchd --allow-mount PATH'", at...)
 	default:
-		mount := fsm.Mount{Source: source, Target: target, Writable: !v.ReadOnly}
+		mount := appspec.Mount{Source: source, Target: target, Writable: !v.ReadOnly}
 		m.host = append(m.host, mount)
 		cr.binds.HostPaths = append(cr.binds.HostPaths, HostPath{mount, cr.place(at...)})
 	}
@@ -87,7 +87,7 @@ func socketRefusal(s types.ServiceConfig) string {
 // readTimeZone returns this machine's /etc/localtime or /etc/timezone. Many systems lack the
 // second, and have the name only in the link of the first.
 func readTimeZone(file string) []byte {
-	if content := readStart(file, fsm.MaxFiles); content != nil || file != "/etc/timezone" {
+	if content := readStart(file, appspec.MaxFiles); content != nil || file != "/etc/timezone" {
 		return content
 	}
 	link, _ := os.Readlink("/etc/localtime")
@@ -107,7 +107,7 @@ func (cr *converter) mountDirectory(dir *plannedDir, u *bindUse, m *serviceMount
 	case dir.as == "":
 		return
 	case dir.as == asVolume:
-		m.volumes = append(m.volumes, fsm.Volume{Name: dir.volume, Target: u.target, ReadOnly: u.readOnly, NoCopy: true})
+		m.volumes = append(m.volumes, appspec.Volume{Name: dir.volume, Target: u.target, ReadOnly: u.readOnly, NoCopy: true})
 	case u.files != nil:
 		m.files = append(m.files, u.files...)
 		for _, f := range u.files {
@@ -123,7 +123,7 @@ func (cr *converter) mountDirectory(dir *plannedDir, u *bindUse, m *serviceMount
 			return
 		}
 
-		m.bundles = append(m.bundles, fsm.Bundle{Target: u.target, Digest: dir.digest, Writable: !u.readOnly})
+		m.bundles = append(m.bundles, appspec.Bundle{Target: u.target, Digest: dir.digest, Writable: !u.readOnly})
 		cr.noteUnsealedFiles(dir, u.at)
 
 		if !u.readOnly && dir.chosen == "" {
@@ -139,7 +139,7 @@ func (cr *converter) mountDirectory(dir *plannedDir, u *bindUse, m *serviceMount
 			return covers && isInside(u.target, containerPath(v.Target))
 		})
 		if !hidden {
-			m.volumes = append(m.volumes, fsm.Volume{Name: cr.binds.dirs[p].volume, Target: target, ReadOnly: u.readOnly, NoCopy: true})
+			m.volumes = append(m.volumes, appspec.Volume{Name: cr.binds.dirs[p].volume, Target: target, ReadOnly: u.readOnly, NoCopy: true})
 		}
 	}
 }
@@ -169,7 +169,7 @@ func (cr *converter) addBundle(archive []byte) (digest string) {
 func (cr *converter) mountFile(s types.ServiceConfig, v types.ServiceVolumeConfig, m *serviceMounts, at []string) {
 	target := containerPath(v.Target)
 	running, _ := cr.runningSpec(s.Name)
-	runsWithFile := slices.ContainsFunc(running.Files, func(f fsm.File) bool { return f.Target == target })
+	runsWithFile := slices.ContainsFunc(running.Files, func(f appspec.File) bool { return f.Target == target })
 	keepsForm := !cr.upgraded() || (runsWithFile && cr.keepsEarlierDefaults(s.Name))
 	chosen := v.Extensions["x-orch"]
 	file, problem := cr.readSmallFile(v.Source, target)
@@ -206,7 +206,8 @@ func (cr *converter) mountFile(s types.ServiceConfig, v types.ServiceVolumeConfi
 			return
 		}
 
-		m.bundles = append(m.bundles, fsm.Bundle{Target: target, Digest: cr.addBundle(archive), Writable: !v.ReadOnly})
+		m.bundles = append(m.bundles, appspec.Bundle{Target: target, Digest: cr.addBundle(archive),
+			Writable: !v.ReadOnly})
 		if !v.ReadOnly && chosen == nil {
 			cr.warnOfWritableFile(s.Name, v.Source, target)
 		}
@@ -227,16 +228,16 @@ func describePackError(file string, err error) string {
 var secretFileRE = regexp.MustCompile(`(?i)passw|secret|token|credential|\.(key|pem|p12|pfx|jks)$`)
 
 // readSmallFile returns a file in the form that a spec holds, or why that is not possible.
-func (cr *converter) readSmallFile(source, target string) (f fsm.File, problem string) {
+func (cr *converter) readSmallFile(source, target string) (f appspec.File, problem string) {
 	content, executable, problem := specfile.ReadInclude(cr.file, source)
-	f = fsm.FileOf(target, content)
+	f = appspec.FileOf(target, content)
 	f.Executable, f.Secret = executable, secretFileRE.MatchString(path.Base(source))
 	return f, problem
 }
 
 // earlierFiles returns the files of a read-only directory if the service has the earlier defaults
 // and they fit into its spec. Such a directory adds to the image's directory instead of hiding it.
-func (cr *converter) earlierFiles(s types.ServiceConfig, v types.ServiceVolumeConfig) (files []fsm.File) {
+func (cr *converter) earlierFiles(s types.ServiceConfig, v types.ServiceVolumeConfig) (files []appspec.File) {
 	running, _ := cr.runningSpec(s.Name)
 	if !v.ReadOnly || !cr.keepsEarlierDefaults(s.Name) || hasBundleAt(running, containerPath(v.Target)) || isFile(v.Source) {
 		return nil
@@ -248,7 +249,7 @@ func (cr *converter) earlierFiles(s types.ServiceConfig, v types.ServiceVolumeCo
 		}
 		name, _ := relativeTo(v.Source, p)
 		f, problem := cr.readSmallFile(p, containerPath(path.Join(v.Target, name)))
-		if files = append(files, f); problem != "" || !fsm.FilesFit(files) {
+		if files = append(files, f); problem != "" || !appspec.FilesFit(files) {
 			return bundles.ErrTooLarge
 		}
 		return nil
@@ -262,7 +263,7 @@ func (cr *converter) earlierFiles(s types.ServiceConfig, v types.ServiceVolumeCo
 
 // moveFilesToBundles turns the largest files into bundles until the others fit into the spec.
 func (cr *converter) moveFilesToBundles(m *serviceMounts, at ...string) {
-	for cr.upgraded() && !fsm.FilesFit(m.files) {
+	for cr.upgraded() && !appspec.FilesFit(m.files) {
 		largest := 0
 		for i, f := range m.files {
 			if len(f.Content) > len(m.files[largest].Content) {
@@ -287,7 +288,7 @@ func (cr *converter) moveFilesToBundles(m *serviceMounts, at ...string) {
 		}
 
 		m.files = slices.Delete(m.files, largest, largest+1)
-		m.bundles = append(m.bundles, fsm.Bundle{Target: f.Target, Digest: cr.addBundle(archive)})
+		m.bundles = append(m.bundles, appspec.Bundle{Target: f.Target, Digest: cr.addBundle(archive)})
 	}
 }
 

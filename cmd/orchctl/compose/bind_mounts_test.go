@@ -13,7 +13,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"orch/agent/runner/bundles"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 type localFiles = map[string]string
@@ -59,7 +59,7 @@ func describeBinds(p Project) string {
 func TestWhatBindMountsBecome(t *testing.T) {
 	t.Setenv("HOME", t.TempDir())
 	const copiesAll = "FROM x\nWORKDIR /app\nCOPY . .\n"
-	large := strings.Repeat("x", fsm.MaxFiles+1)
+	large := strings.Repeat("x", appspec.MaxFiles+1)
 	for _, c := range []struct {
 		services string
 		files    localFiles
@@ -149,7 +149,7 @@ func TestDirectoriesKeepTheirKind(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p, err := readBinds(t, c.then, c.thenFiles, runningCluster(first, fsm.ComposeLevel))
+		p, err := readBinds(t, c.then, c.thenFiles, runningCluster(first, appspec.ComposeLevel))
 		if got := describeBinds(p); got != c.want && (err == nil || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s, then %s with %v:\n got %s (%v)\nwant %s", c.first, c.then, c.thenFiles, got, err, c.want)
 		}
@@ -159,13 +159,13 @@ func TestDirectoriesKeepTheirKind(t *testing.T) {
 func TestEarlierServicesKeepTheirMounts(t *testing.T) {
 	file := writeProject(t, localFiles{"c/a.conf": "a", "f": "f"})
 	content := []byte("services: {a: {image: x, volumes: ['./c:/etc/c:ro', './f:/f', 'data:/data:ro']}}\nvolumes: {data: }")
-	old := Cluster{Level: fsm.ComposeLevel - 1}
+	old := Cluster{Level: appspec.ComposeLevel - 1}
 	before, err := readFor(t.Context(), file, content, nil, old)
 	if got, want := describeBinds(before), "a data /data; a file /etc/c/a.conf; a file /f"; err != nil || got != want {
 		t.Fatalf("before the upgrade: %s (%v), want %s", got, err, want)
 	}
 	after, err := readFor(t.Context(), file, content, nil, runningCluster(before, old.Level))
-	before.Specs[0].Source.Marks = fsm.SpecMarks{Compose: true, AllowsWorker: true} // not part of the stored spec
+	before.Specs[0].Source.Marks = appspec.SpecMarks{Compose: true, AllowsWorker: true} // not part of the stored spec
 	if err != nil || !reflect.DeepEqual(after.Specs, before.Specs) {
 		t.Errorf("after the upgrade: %s (%v), want no change", describeBinds(after), err)
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"go.yaml.in/yaml/v3"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Binds is what the bind mounts of a file need before its specs can be applied.
@@ -53,7 +53,7 @@ type LocalDirectory struct {
 
 // HostPath is a mount of a node's directory or file.
 type HostPath struct {
-	Mount fsm.Mount
+	Mount appspec.Mount
 	At    string // file, line and key
 }
 
@@ -89,8 +89,8 @@ type bindUse struct {
 	at       []string
 	target   string
 	readOnly bool
-	inImage  bool       // it is left out
-	files    []fsm.File // its earlier form, if it keeps that
+	inImage  bool           // it is left out
+	files    []appspec.File // its earlier form, if it keeps that
 }
 
 // planBinds decides what each mounted local directory becomes, and returns the names of those that
@@ -228,7 +228,7 @@ func (cr *converter) chosenKind(v types.ServiceVolumeConfig, at []string) string
 }
 
 // runningWithVolumes returns the current specs of the file's services that have volumes.
-func (cr *converter) runningWithVolumes() (specs []fsm.Spec) {
+func (cr *converter) runningWithVolumes() (specs []appspec.Spec) {
 	for _, name := range cr.project.ServiceNames() {
 		if spec, ok := cr.runningSpec(name); ok && len(spec.Volumes) > 0 {
 			specs = append(specs, spec)
@@ -238,11 +238,11 @@ func (cr *converter) runningWithVolumes() (specs []fsm.Spec) {
 }
 
 // runningMounts returns the mounts of a volume of the project by the file's running services.
-func (cr *converter) runningMounts(name string) (mounts []fsm.Volume) {
+func (cr *converter) runningMounts(name string) (mounts []appspec.Volume) {
 	for i := range cr.withVolumes {
 		spec := &cr.withVolumes[i]
 		inCluster := cmp.Or(spec.Separated.Volumes[name], name)
-		if j := slices.IndexFunc(spec.Volumes, func(v fsm.Volume) bool { return v.Name == inCluster }); j >= 0 {
+		if j := slices.IndexFunc(spec.Volumes, func(v appspec.Volume) bool { return v.Name == inCluster }); j >= 0 {
 			mounts = append(mounts, spec.Volumes[j])
 		}
 	}
@@ -254,22 +254,22 @@ func (cr *converter) runsWithVolume(name string) bool { return len(cr.runningMou
 
 // writesToVolume reports whether a running service can write to the volume.
 func (cr *converter) writesToVolume(name string) bool {
-	return slices.ContainsFunc(cr.runningMounts(name), func(v fsm.Volume) bool { return !v.ReadOnly })
+	return slices.ContainsFunc(cr.runningMounts(name), func(v appspec.Volume) bool { return !v.ReadOnly })
 }
 
 // runsWithCopy reports whether a service already has a copy of the directory.
 func (cr *converter) runsWithCopy(dir *plannedDir) bool {
 	return slices.ContainsFunc(dir.uses, func(u *bindUse) bool {
 		spec, _ := cr.runningSpec(u.service.Name)
-		return hasBundleAt(spec, u.target) || slices.ContainsFunc(spec.Files, func(f fsm.File) bool {
+		return hasBundleAt(spec, u.target) || slices.ContainsFunc(spec.Files, func(f appspec.File) bool {
 			isFileOfEarlierForm := u.files != nil && isInside(u.target, f.Target)
 			return f.Target == u.target || isFileOfEarlierForm
 		})
 	})
 }
 
-func hasBundleAt(spec fsm.Spec, target string) bool {
-	return slices.ContainsFunc(spec.Bundles, func(b fsm.Bundle) bool { return b.Target == target })
+func hasBundleAt(spec appspec.Spec, target string) bool {
+	return slices.ContainsFunc(spec.Bundles, func(b appspec.Bundle) bool { return b.Target == target })
 }
 
 // volumesIn returns the subdirectories that are volumes, sorted. Whatever mounts the directory also

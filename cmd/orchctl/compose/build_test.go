@@ -10,7 +10,7 @@ import (
 	"github.com/distribution/reference"
 	"pgregory.net/rapid"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestBuildKeysBecomeFlags(t *testing.T) {
@@ -56,7 +56,7 @@ secrets: {key: {file: key.txt}, token: {environment: TOKEN}}
 	if env := []string{"A=hunter3", "PASSED=from-shell", "ORCH_BUILD_SECRET_1=hunter2"}; !slices.Equal(web.Recipe.Env, env) || len(web.Recipe.Fresh) != 1 {
 		t.Errorf("recipe = %+v, want the environment %q and --no-cache", web.Recipe, env)
 	}
-	if spec := findSpec(t, p, "web"); spec.Image != "shop-web" || spec.Pull != fsm.PullNever || web.Optional {
+	if spec := findSpec(t, p, "web"); spec.Image != "shop-web" || spec.Pull != appspec.PullNever || web.Optional {
 		t.Errorf("image = %s, pull = %s, optional = %v; want shop-web, which is never pulled", spec.Image, spec.Pull, web.Optional)
 	}
 }

@@ -4,9 +4,10 @@ import (
 	"cmp"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
-// Advice for a cluster below fsm.ComposeLevel.
+// Advice for a cluster below appspec.ComposeLevel.
 const (
 	finishUpgrade     = "'orchctl upgrade --finish'"
 	applyAfterUpgrade = "apply this file again after " + finishUpgrade
@@ -19,7 +20,7 @@ type Cluster struct {
 	// Running has the current specs of the file's services that already exist, by the names that
 	// they have in Project.Specs. DefaultsLevel must be set. The values of secrets are not
 	// readable.
-	Running map[string]fsm.Spec
+	Running map[string]appspec.Spec
 
 	// Volumes names the volumes that services use, or have used.
 	Volumes []string
@@ -33,11 +34,11 @@ type Cluster struct {
 }
 
 // setCluster reads the cluster's level and the running specs of the project's services.
-func (cr *converter) setCluster(readCluster func(services []fsm.Spec) Cluster) {
-	var services []fsm.Spec
+func (cr *converter) setCluster(readCluster func(services []appspec.Spec) Cluster) {
+	var services []appspec.Spec
 	for _, name := range cr.project.ServiceNames() {
 		ownProject, _ := extensionOf(cr.project.Services[name])["project"].(string)
-		services = append(services, fsm.Spec{Name: cr.serviceName(name), Project: cmp.Or(ownProject, cr.project.Name), Source: fsm.SpecSource{Compose: true}})
+		services = append(services, appspec.Spec{Name: cr.serviceName(name), Project: cmp.Or(ownProject, cr.project.Name), Source: appspec.SpecSource{Compose: true}})
 	}
 	cr.cluster = readCluster(services)
 	if cr.input.Preview { // it gets no port, so it competes for none
@@ -45,9 +46,9 @@ func (cr *converter) setCluster(readCluster func(services []fsm.Spec) Cluster) {
 	}
 }
 
-// upgraded reports whether the cluster accepts the keys of fsm.ComposeLevel.
+// upgraded reports whether the cluster accepts the keys of appspec.ComposeLevel.
 func (cr *converter) upgraded() bool {
-	return cmp.Or(cr.cluster.Level, fsm.NewestLevel) >= fsm.ComposeLevel
+	return cmp.Or(cr.cluster.Level, fsm.NewestLevel) >= appspec.ComposeLevel
 }
 
 // hasProjects reports whether the cluster can isolate projects.
@@ -56,14 +57,14 @@ func (cr *converter) hasProjects() bool {
 }
 
 // runningSpec returns the current spec of the service that has this name in the file.
-func (cr *converter) runningSpec(nameInFile string) (fsm.Spec, bool) {
+func (cr *converter) runningSpec(nameInFile string) (appspec.Spec, bool) {
 	spec, ok := cr.cluster.Running[cr.serviceName(nameInFile)]
 	return spec, ok
 }
 
 // keepsEarlierDefaults reports whether a service is converted with the defaults from before
-// fsm.ComposeLevel, so that applying an unchanged file replaces none of its containers.
+// appspec.ComposeLevel, so that applying an unchanged file replaces none of its containers.
 func (cr *converter) keepsEarlierDefaults(nameInFile string) bool {
 	spec, running := cr.runningSpec(nameInFile)
-	return !cr.upgraded() || (running && spec.DefaultsLevel < fsm.ComposeLevel)
+	return !cr.upgraded() || (running && spec.DefaultsLevel < appspec.ComposeLevel)
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func convertFile(t *testing.T, file string, cluster Cluster) Project {
@@ -27,14 +28,14 @@ func TestServicesOfEarlierReleasesStayAsTheyAre(t *testing.T) {
 		if err := json.Unmarshal(mustRead(os.ReadFile(name+".json")), &released.Specs); err != nil {
 			t.Fatal(err)
 		}
-		for _, c := range []struct{ defaults, level int }{{0, 12}, {12, 12}, {0, fsm.ComposeLevel}, {12, fsm.ComposeLevel}} {
+		for _, c := range []struct{ defaults, level int }{{0, 12}, {12, 12}, {0, appspec.ComposeLevel}, {12, appspec.ComposeLevel}} {
 			cluster := runningCluster(released, c.defaults)
 			cluster.Level = c.level
 			p := convertFile(t, name+".yaml", cluster)
 			for _, old := range released.Specs {
 				s := findSpec(t, p, old.Name)
 				sameAddresses := slices.Equal(s.Hosts, old.Hosts) && slices.Equal(s.Routes, old.Routes) && s.Public() == old.Public() && s.PublicPort == old.PublicPort
-				if !fsm.SameContainers(s, old) || !sameAddresses {
+				if !appspec.SameContainers(s, old) || !sameAddresses {
 					t.Errorf("%s with %+v:\n got %+v\nwant %+v", name, c, s, old)
 				}
 				if level, key := fsm.RequiredLevel(fsm.PutService{Spec: s}); level > c.level {
@@ -53,7 +54,7 @@ func TestConvertingAgainGivesTheSameSpecs(t *testing.T) {
 `})
 	for _, file := range []string{"testdata/shop/compose.yaml", "testdata/earlier/web.yaml", binds} {
 		first := convertFile(t, file, Cluster{})
-		if again := convertFile(t, file, runningCluster(first, fsm.ComposeLevel)); !reflect.DeepEqual(again.Specs, first.Specs) {
+		if again := convertFile(t, file, runningCluster(first, appspec.ComposeLevel)); !reflect.DeepEqual(again.Specs, first.Specs) {
 			t.Errorf("%s:\n got %+v\nwant %+v", file, again.Specs, first.Specs)
 		}
 	}

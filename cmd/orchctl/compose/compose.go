@@ -19,7 +19,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"orch/agent/api/specfile"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Project is a converted Compose file.
@@ -29,7 +29,7 @@ type Project struct {
 	Origin        ProjectOrigin
 	VolumeOrigins []VolumeOrigin
 
-	Specs []fsm.Spec // in dependency order
+	Specs []appspec.Spec // in dependency order
 	// Skipped names the services that are in the file but not in Specs, because their profiles are
 	// not active or they have no replicas.
 	Skipped []string
@@ -137,13 +137,13 @@ type converter struct {
 	notes   []note
 	noted   map[string]bool // file-wide notes that were already added
 
-	volumes     map[string]fsm.Volume // top-level volumes, by their key in the file
-	withVolumes []fsm.Spec            // see runningWithVolumes
+	volumes     map[string]appspec.Volume // top-level volumes, by their key in the file
+	withVolumes []appspec.Spec            // see runningWithVolumes
 	anonymous   []AnonymousVolume
 	binds       bindPlan
 
 	backups           map[string]*declaredBackup // by the volume's name in specs
-	defaultBackup     *fsm.Backup
+	defaultBackup     *appspec.Backup
 	defaultBackupUsed bool
 
 	network       networkPlan
@@ -169,13 +169,15 @@ func Read(ctx context.Context, file string, content []byte, env map[string]strin
 
 // readFor is Read for a given cluster.
 func readFor(ctx context.Context, file string, content []byte, env map[string]string, cluster Cluster) (Project, error) {
-	return ReadFiles(ctx, Input{Files: []File{{file, content}}, Env: env}, func([]fsm.Spec) Cluster { return cluster })
+	return ReadFiles(ctx, Input{Files: []File{{file, content}}, Env: env}, func([]appspec.Spec) Cluster {
+		return cluster
+	})
 }
 
 // ReadFiles merges and converts Compose files. Once their services are known, it calls readCluster
 // with specs that only have a name and a project. Problems in the files are returned as a
 // specfile.Error.
-func ReadFiles(ctx context.Context, in Input, readCluster func(services []fsm.Spec) Cluster) (Project, error) {
+func ReadFiles(ctx context.Context, in Input, readCluster func(services []appspec.Spec) Cluster) (Project, error) {
 	if len(in.Files) == 0 {
 		return Project{}, errors.New("no Compose file was given")
 	}

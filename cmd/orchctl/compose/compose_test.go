@@ -12,7 +12,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"orch/agent/api/specfile"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // writeProject writes files to a new directory and returns the path of compose.yaml in it.
@@ -40,9 +40,9 @@ func readProject(t *testing.T, file string) Project {
 	return p
 }
 
-func findSpec(t *testing.T, p Project, name string) fsm.Spec {
+func findSpec(t *testing.T, p Project, name string) appspec.Spec {
 	t.Helper()
-	i := slices.IndexFunc(p.Specs, func(s fsm.Spec) bool { return s.Name == name })
+	i := slices.IndexFunc(p.Specs, func(s appspec.Spec) bool { return s.Name == name })
 	if i < 0 {
 		t.Fatalf("no service %s in %v", name, p.Chosen)
 	}
@@ -64,19 +64,19 @@ func TestTypicalWebApplication(t *testing.T) {
 		t.Errorf("exposure = %q", p.Chosen)
 	}
 	proxy, app, db, worker := findSpec(t, p, "proxy"), findSpec(t, p, "app"), findSpec(t, p, "db"), findSpec(t, p, "worker")
-	if !proxy.Public() || proxy.ContainerPort != 80 || !proxy.Writable() || !slices.Equal(proxy.Capabilities, []string{fsm.AllCapabilities}) ||
+	if !proxy.Public() || proxy.ContainerPort != 80 || !proxy.Writable() || !slices.Equal(proxy.Capabilities, []string{appspec.AllCapabilities}) ||
 		len(proxy.Files) != 1 || proxy.Files[0].Target != "/etc/nginx/conf.d/default.conf" || !strings.Contains(proxy.Files[0].Content, "proxy_pass http://app:5000") {
 		t.Errorf("proxy: %+v", proxy)
 	}
 	if app.Image != "registry.example/shop:7" || app.SecretEnv["DATABASE_URL"] != "postgres://shop:s3cret@db:5432/shop" || app.SecretEnv["SECRET_KEY"] != "abc" || app.Env["DEBUG"] != "0" ||
-		app.Scale.Min != 2 || app.Scale.Max != 2 || app.Resources.MemoryMiB != 512 || app.Resources.CPUs != 0.5 || !app.Private || app.HealthType() != fsm.HealthTCP {
+		app.Scale.Min != 2 || app.Scale.Max != 2 || app.Resources.MemoryMiB != 512 || app.Resources.CPUs != 0.5 || !app.Private || app.HealthType() != appspec.HealthTCP {
 		t.Errorf("app: %+v", app)
 	}
-	if db.Protocol != fsm.TCP || db.PublicPort != 0 || !slices.Equal(db.Health.Command, []string{"/bin/sh", "-c", "pg_isready -U shop"}) || db.Health.Failures != 5 ||
-		!slices.Equal(db.Volumes, []fsm.Volume{{Name: "pg-data", Target: "/var/lib/postgresql/data"}}) {
+	if db.Protocol != appspec.TCP || db.PublicPort != 0 || !slices.Equal(db.Health.Command, []string{"/bin/sh", "-c", "pg_isready -U shop"}) || db.Health.Failures != 5 ||
+		!slices.Equal(db.Volumes, []appspec.Volume{{Name: "pg-data", Target: "/var/lib/postgresql/data"}}) {
 		t.Errorf("db: %+v", db)
 	}
-	if worker.HealthType() != fsm.HealthNone || !slices.Equal(worker.Command, []string{"celery", "-A", "shop", "worker", "--loglevel", "info"}) {
+	if worker.HealthType() != appspec.HealthNone || !slices.Equal(worker.Command, []string{"celery", "-A", "shop", "worker", "--loglevel", "info"}) {
 		t.Errorf("worker: %+v", worker)
 	}
 }
@@ -110,7 +110,7 @@ func TestEncodingAndStyleDoNotMatter(t *testing.T) {
 func TestReadOnlyDirectoryIsCopiedAsFiles(t *testing.T) {
 	f := writeProject(t,
 		map[string]string{"compose.yaml": "services: {web: {image: nginx, ports: ['80:80'], volumes: ['./conf:/etc/nginx:ro']}}\n", "conf/nginx.conf": "a", "conf/conf.d/site.conf": "b"})
-	p, err := readFor(t.Context(), f, mustRead(os.ReadFile(f)), nil, Cluster{Level: fsm.ComposeLevel - 1})
+	p, err := readFor(t.Context(), f, mustRead(os.ReadFile(f)), nil, Cluster{Level: appspec.ComposeLevel - 1})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -168,23 +168,23 @@ services:
 		t.Errorf("services = %v, want web, and mail on /mail", p.Chosen)
 	}
 	yes := true
-	want := fsm.Spec{
-		ReadOnly: &yes, Source: fsm.SpecSource{Compose: true, Marks: fsm.SpecMarks{Compose: true}},
+	want := appspec.Spec{
+		ReadOnly: &yes, Source: appspec.SpecSource{Compose: true, Marks: appspec.SpecMarks{Compose: true}},
 		Name: "web", Image: "shop:1", Env: map[string]string{"PASSWORD": "mine", "discovery.type": "single"}, User: "1000:1000",
-		Entrypoint: []string{"/bin/app", "--x", "two words"}, StopSignal: "SIGQUIT", Grace: fsm.Duration(90e9), Tmpfs: []string{"/run"},
+		Entrypoint: []string{"/bin/app", "--x", "two words"}, StopSignal: "SIGQUIT", Grace: appspec.Duration(90e9), Tmpfs: []string{"/run"},
 		Capabilities:  []string{"NET_BIND_SERVICE"},
-		Ports:         []fsm.PublishedPort{{Public: 9000, Container: 9000, Address: fsm.LoopbackAddress}},
-		ContainerPort: 9000, Hosts: []string{"shop.example.com"}, Health: fsm.Health{Path: "/health", StartTimeout: fsm.Duration(minStartTimeout)},
-		Scale:     fsm.Scale{Min: 2},
-		Resources: fsm.Resources{MemoryMiB: 64, CPUs: fsm.Unlimited, Pids: defaultPids}, Files: []fsm.File{
+		Ports:         []appspec.PublishedPort{{Public: 9000, Container: 9000, Address: appspec.LoopbackAddress}},
+		ContainerPort: 9000, Hosts: []string{"shop.example.com"}, Health: appspec.Health{Path: "/health", StartTimeout: appspec.Duration(minStartTimeout)},
+		Scale:     appspec.Scale{Min: 2},
+		Resources: appspec.Resources{MemoryMiB: 64, CPUs: appspec.Unlimited, Pids: defaultPids}, Files: []appspec.File{
 			{Target: "/etc/app.yml", Content: "a: 1\n", Executable: true, Mode: "0555"}, {Target: "/inline", Content: "of demo"},
 			{Target: "/run/secrets/pass", Content: "hunter2", Secret: true},
 			{Target: "/run/secrets/server.key", Content: "k", Secret: true},
 		},
-		MaxBody: fsm.Unlimited, Timeout: fsm.Duration(responseTimeout), ExposeInternal: true, ImageTmp: true, AllowSetuid: true,
+		MaxBody: appspec.Unlimited, Timeout: appspec.Duration(responseTimeout), ExposeInternal: true, ImageTmp: true, AllowSetuid: true,
 		TmpfsOptions: map[string]string{"/run": "rw"},
 	}.WithDefaults()
-	want.Restart = fsm.RestartOnFailure
+	want.Restart = appspec.RestartOnFailure
 	want.Source.DefaultTarget = true
 	got := findSpec(t, p, "web")
 	if !reflect.DeepEqual(got, want) {

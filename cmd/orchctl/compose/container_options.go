@@ -10,7 +10,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // convertContainerOptions converts user, hostname, init, shm_size and ulimits.
@@ -23,7 +23,7 @@ func (cr *converter) convertContainerOptions(s types.ServiceConfig, d specDraft,
 	}
 
 	// Docker accepts some values that a spec does not. A service works without them.
-	setIfValid := func(probe fsm.Spec, value any, key ...string) {
+	setIfValid := func(probe appspec.Spec, value any, key ...string) {
 		if fault, invalid := firstFault(probe); invalid {
 			cr.addNote("ignored: expected "+fault.Want, append([]string{"services", s.Name}, key...)...)
 			return
@@ -32,25 +32,25 @@ func (cr *converter) convertContainerOptions(s types.ServiceConfig, d specDraft,
 	}
 
 	if s.Hostname != "" {
-		setIfValid(fsm.Spec{Hostname: s.Hostname}, s.Hostname, "hostname")
+		setIfValid(appspec.Spec{Hostname: s.Hostname}, s.Hostname, "hostname")
 	}
 	if s.ShmSize != 0 {
-		size := fsm.Size(strconv.FormatInt(int64(s.ShmSize), 10))
-		setIfValid(fsm.Spec{ShmSize: size}, size, "shm_size")
+		size := appspec.Size(strconv.FormatInt(int64(s.ShmSize), 10))
+		setIfValid(appspec.Spec{ShmSize: size}, size, "shm_size")
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(s.Ulimits)) {
 		if given := s.Ulimits[name]; given != nil {
-			limit := fsm.Ulimit{Soft: int64(cmp.Or(given.Single, given.Soft)), Hard: int64(cmp.Or(given.Single, given.Hard))}
-			setIfValid(fsm.Spec{Ulimits: map[string]fsm.Ulimit{name: limit}}, limit, "ulimits", name)
+			limit := appspec.Ulimit{Soft: int64(cmp.Or(given.Single, given.Soft)), Hard: int64(cmp.Or(given.Single, given.Hard))}
+			setIfValid(appspec.Spec{Ulimits: map[string]appspec.Ulimit{name: limit}}, limit, "ulimits", name)
 		}
 	}
 }
 
 // firstFault validates a spec that has only the keys in question.
-func firstFault(probe fsm.Spec) (fault fsm.Fault, invalid bool) {
+func firstFault(probe appspec.Spec) (fault appspec.Fault, invalid bool) {
 	probe.Name, probe.Image = "probe", "probe"
-	if faults, invalid := probe.WithDefaults().Validate().(fsm.SpecError); invalid {
+	if faults, invalid := probe.WithDefaults().Validate().(appspec.SpecError); invalid {
 		return faults[0], true
 	}
 	return fault, false
@@ -69,7 +69,7 @@ func numericRoot(user string) string {
 
 // fileMode converts the mode of a config or secret. A mode meant for another owner could make the
 // file unreadable for the service, so it is ignored.
-func (cr *converter) fileMode(ref types.FileReferenceConfig, at ...string) fsm.FileMode {
+func (cr *converter) fileMode(ref types.FileReferenceConfig, at ...string) appspec.FileMode {
 	if ref.UID != "" || ref.GID != "" {
 		cr.addNote("uid, gid and mode are ignored: files belong to the service's user; set user instead, and remove uid and gid", at...)
 		return ""
@@ -77,7 +77,7 @@ func (cr *converter) fileMode(ref types.FileReferenceConfig, at ...string) fsm.F
 	if ref.Mode == nil {
 		return ""
 	}
-	mode := fsm.FileMode(fmt.Sprintf("%04o", int64(*ref.Mode)))
+	mode := appspec.FileMode(fmt.Sprintf("%04o", int64(*ref.Mode)))
 	if mode.Perm() == 0 {
 		cr.addNote("mode is ignored: expected an octal mode from 0400 to 0777", at...)
 		return ""

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestContainerOptionsAreKept(t *testing.T) {
@@ -27,12 +28,12 @@ secrets: {key: {file: ./key}}
 	if db.User != "nonroot:0" || db.Hostname != "broker" || !db.HasInit() || db.ShmSize != "1g" {
 		t.Errorf("user %q, hostname %q, init %t, shm_size %q; want those of the file", db.User, db.Hostname, db.HasInit(), db.ShmSize)
 	}
-	want := map[string]fsm.Ulimit{"nproc": {Soft: 512, Hard: 512}, "core": {}, "memlock": {Soft: -1, Hard: -1},
+	want := map[string]appspec.Ulimit{"nproc": {Soft: 512, Hard: 512}, "core": {}, "memlock": {Soft: -1, Hard: -1},
 		"nofile": {Soft: 1024, Hard: 4096}}
 	if !maps.Equal(db.Ulimits, want) {
 		t.Errorf("ulimits = %v, want %v", db.Ulimits, want)
 	}
-	for i, want := range []fsm.FileMode{"0440", "", ""} {
+	for i, want := range []appspec.FileMode{"0440", "", ""} {
 		if got := db.Files[i].Mode; got != want {
 			t.Errorf("mode of %s = %q, want %q", db.Files[i].Target, got, want)
 		}
@@ -42,8 +43,8 @@ secrets: {key: {file: ./key}}
 			t.Errorf("no note %q in %q", note, p.Notes)
 		}
 	}
-	plain, _ := mustConvertWeb(t, Cluster{Level: fsm.ContainerOptionsLevel - 1}, "init: false")
-	if level, key := fsm.RequiredLevel(fsm.PutService{Spec: plain}); level >= fsm.ContainerOptionsLevel {
+	plain, _ := mustConvertWeb(t, Cluster{Level: appspec.ContainerOptionsLevel - 1}, "init: false")
+	if level, key := fsm.RequiredLevel(fsm.PutService{Spec: plain}); level >= appspec.ContainerOptionsLevel {
 		t.Errorf("a service with init: false needs level %d for %s, want an earlier one", level, key)
 	}
 }

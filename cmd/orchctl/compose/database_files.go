@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // This file keeps a database out of a mount that keeps no writes. Earlier releases knew a database only by its name,
@@ -32,7 +32,7 @@ func isSQLite(file string) bool {
 // runsWithWritableCopy reports whether a service already has a copy at target that it can write to.
 func (cr *converter) runsWithWritableCopy(service, target string) bool {
 	spec, _ := cr.runningSpec(service)
-	return slices.ContainsFunc(spec.Bundles, func(b fsm.Bundle) bool { return b.Target == target && b.Writable })
+	return slices.ContainsFunc(spec.Bundles, func(b appspec.Bundle) bool { return b.Target == target && b.Writable })
 }
 
 // refusesDataFile reports whether a single file must not become a writable copy.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestSQLiteIsRecognizedByItsHeader(t *testing.T) {
@@ -25,7 +25,7 @@ func TestSQLiteIsRecognizedByItsHeader(t *testing.T) {
 			t.Errorf("%s: error = %v, want a refusal that says how to recreate the container", service, err)
 		}
 
-		p, err := readBinds(t, service, files, runningCluster(first, fsm.ComposeLevel))
+		p, err := readBinds(t, service, files, runningCluster(first, appspec.ComposeLevel))
 		if got, want := describeBinds(p), describeBinds(first); err != nil || got != want {
 			t.Errorf("%s: mounts of the running service = %q, %v; want %q", service, got, err, want)
 		}

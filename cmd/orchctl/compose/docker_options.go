@@ -19,7 +19,7 @@ func (cr *converter) ignoredAsBefore(key string) string {
 	return "ignored, as by the release that added the service: set " + key + " under x-orch, which replaces its containers"
 }
 
-// convertDockerOptions converts the keys that fsm.ComposeLevel passes to Docker.
+// convertDockerOptions converts the keys that appspec.ComposeLevel passes to Docker.
 func (cr *converter) convertDockerOptions(s types.ServiceConfig, d specDraft, at func(...string) int) {
 	set := func(key string, present bool, value any) {
 		switch {

@@ -8,6 +8,7 @@ import (
 
 	"orch/agent/api/specfile"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // convertWeb converts a file whose service web has the given keys, in flow style. others are more
@@ -18,7 +19,7 @@ func convertWeb(t *testing.T, cluster Cluster, keys string, others ...string) (P
 	return readFor(t.Context(), writeProject(t, map[string]string{"compose.yaml": content}), []byte(content), nil, cluster)
 }
 
-func mustConvertWeb(t *testing.T, cluster Cluster, keys string, others ...string) (fsm.Spec, Project) {
+func mustConvertWeb(t *testing.T, cluster Cluster, keys string, others ...string) (appspec.Spec, Project) {
 	t.Helper()
 	p, err := convertWeb(t, cluster, keys, others...)
 	if err != nil {
@@ -40,30 +41,32 @@ func TestNewServiceGetsDockersDefaultsAndOptions(t *testing.T) {
 	want.Entrypoint, want.Command = []string{""}, nil
 	want.TTY, want.StdinOpen, want.ImageTmp, want.AllowSetuid, want.ExposeInternal = true, true, true, true, true
 	want.TmpfsOptions = map[string]string{"/run": "rw", "/tmp": "size=1g,exec", "/c": "size=1048576,mode=750"}
-	want.Resources = fsm.Resources{MemoryMiB: fsm.Unlimited, CPUs: fsm.Unlimited, Pids: defaultPids}
-	want.MaxBody, want.Timeout = fsm.Unlimited, fsm.Duration(time.Hour)
+	want.Resources = appspec.Resources{MemoryMiB: appspec.Unlimited, CPUs: appspec.Unlimited, Pids: defaultPids}
+	want.MaxBody, want.Timeout = appspec.Unlimited, appspec.Duration(time.Hour)
 	if !reflect.DeepEqual(got, want) || len(p.Notes) > 0 {
 		t.Errorf("web is\n%+v, want\n%+v\nand no notes, got %q", got, want, p.Notes)
 	}
 	if line := p.Limits(); !strings.Contains(line, "16384 processes") || !strings.Contains(line, "10 minutes") || strings.Contains(line, "\n") {
 		t.Errorf("limits = %q, want one line with the process limit and the start deadline", line)
 	}
-	got.Source = fsm.SpecSource{}
+	got.Source = appspec.SpecSource{}
 	if _, err := specfile.Marshal(got); err != nil {
 		t.Errorf("the spec cannot be exported: %v", err)
 	}
 }
 
 func TestEarlierServiceKeepsItsContainers(t *testing.T) {
-	before := specfile.Normalize(fsm.Spec{Name: "web", Image: "web", ContainerPort: 80, ReadOnly: new(false), Capabilities: []string{"default"},
-		Tmpfs: []string{"/run", "/tmp", "/c"}, Health: fsm.Health{Type: fsm.HealthTCP}, Resources: fsm.Resources{MemoryMiB: 1024, Pids: 1024}})
-	running := Cluster{Running: map[string]fsm.Spec{"web": before}}
-	for name, cluster := range map[string]Cluster{"running": running, "not upgraded": {Level: fsm.ComposeLevel - 1}} {
+	before := specfile.Normalize(appspec.Spec{Name: "web", Image: "web", ContainerPort: 80, ReadOnly: new(false), Capabilities: []string{"default"},
+		Tmpfs: []string{"/run", "/tmp", "/c"}, Health: appspec.Health{Type: appspec.HealthTCP}, Resources: appspec.Resources{MemoryMiB: 1024, Pids: 1024}})
+	running := Cluster{Running: map[string]appspec.Spec{"web": before}}
+	for name, cluster := range map[string]Cluster{"running": running,
+		"not upgraded": {Level: appspec.ComposeLevel - 1}} {
 		got, p := mustConvertWeb(t, cluster, dockerOptions+", healthcheck: {disable: false}")
-		if !fsm.SameContainers(got, before) || got.MaxBody != before.MaxBody {
+		if !appspec.SameContainers(got, before) || got.MaxBody != before.MaxBody {
 			t.Errorf("%s: web is\n%+v, want the containers of\n%+v", name, got, before)
 		}
-		if level, key := fsm.RequiredLevel(fsm.PutService{Spec: got}); name != "running" && level >= fsm.ComposeLevel {
+		if level, key := fsm.RequiredLevel(fsm.PutService{Spec: got}); name != "running" &&
+			level >= appspec.ComposeLevel {
 			t.Errorf("%s: needs level %d for %s", name, level, key)
 		}
 		if notes := strings.Join(p.Notes, "\n"); !strings.Contains(notes, "set extra_hosts under x-orch") || !strings.Contains(p.Limits(), "1024 MiB") {
@@ -71,14 +74,14 @@ func TestEarlierServiceKeepsItsContainers(t *testing.T) {
 		}
 	}
 	got, _ := mustConvertWeb(t, running, "x-orch: {resources: {memory_mib: unlimited}, max_body: unlimited}")
-	if got.Resources.MemoryMiB != fsm.Unlimited || got.MaxBody != fsm.Unlimited {
+	if got.Resources.MemoryMiB != appspec.Unlimited || got.MaxBody != appspec.Unlimited {
 		t.Errorf("resources = %+v, max_body = %d; want x-orch to lift the limits", got.Resources, got.MaxBody)
 	}
 }
 
 func TestNamedLimitsHaveDockersMeaning(t *testing.T) {
-	const none = fsm.Unlimited
-	for keys, want := range map[string]fsm.Resources{
+	const none = appspec.Unlimited
+	for keys, want := range map[string]appspec.Resources{
 		"mem_limit: 100m":                      {MemoryMiB: 100, SwapMiB: 100, CPUs: none, Pids: defaultPids},
 		"mem_limit: 100m, memswap_limit: 100m": {MemoryMiB: 100, CPUs: none, Pids: defaultPids},
 		"mem_limit: 100m, memswap_limit: -1":   {MemoryMiB: 100, SwapMiB: none, CPUs: none, Pids: defaultPids},

@@ -6,7 +6,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Docker's healthcheck defaults.
@@ -54,22 +54,22 @@ func (cr *converter) convertHealthCheck(s types.ServiceConfig, d specDraft) {
 		return
 	case h == nil:
 		h = &types.HealthCheckConfig{}
-		d.set(line, fsm.HealthImage, "health", "type")
+		d.set(line, appspec.HealthImage, "health", "type")
 	case isDisabledCheck(h):
-		d.set(line, fsm.HealthNone, "health", "type")
+		d.set(line, appspec.HealthNone, "health", "type")
 		return
 	case len(h.Test) < 2 && earlier:
 		cr.addNote("the image's own healthcheck is not used: specify the command in test:", "services", s.Name, "healthcheck")
 		return
 	case len(h.Test) < 2:
-		d.set(line, fsm.HealthImage, "health", "type")
+		d.set(line, appspec.HealthImage, "health", "type")
 	default:
 		command := []string(h.Test[1:])
 		if h.Test[0] == "CMD-SHELL" {
 			command = append([]string{"/bin/sh", "-c"}, command...)
 		}
 		line = cr.lines.lineOf("services", s.Name, "healthcheck", "test")
-		d.set(line, fsm.HealthCommand, "health", "type")
+		d.set(line, appspec.HealthCommand, "health", "type")
 		d.set(line, command, "health", "command")
 	}
 
@@ -78,7 +78,7 @@ func (cr *converter) convertHealthCheck(s types.ServiceConfig, d specDraft) {
 		return
 	}
 
-	if portCheck != nil && portCheck.Value != fsm.HealthNone {
+	if portCheck != nil && portCheck.Value != appspec.HealthNone {
 		d.set(line, portCheck.Value, "health", "fallback")
 	}
 
@@ -93,7 +93,7 @@ func (cr *converter) convertHealthCheck(s types.ServiceConfig, d specDraft) {
 // convertHealthTiming converts interval, timeout, retries and start_period. It returns the time
 // after which Docker reports a container that never passes as unhealthy.
 func (cr *converter) convertHealthTiming(name string, h *types.HealthCheckConfig, d specDraft) time.Duration {
-	level, leastStart := fsm.ComposeLevel, minStartTimeout
+	level, leastStart := appspec.ComposeLevel, minStartTimeout
 	if !cr.upgraded() {
 		level--
 	}
@@ -101,7 +101,7 @@ func (cr *converter) convertHealthTiming(name string, h *types.HealthCheckConfig
 		leastStart = earlierMinStartTimeout
 	}
 
-	limits := fsm.Spec{Health: fsm.Health{Type: fsm.HealthCommand}}.WithDefaults().HealthLimitsAt(level)
+	limits := appspec.Spec{Health: appspec.Health{Type: appspec.HealthCommand}}.WithDefaults().HealthLimitsAt(level)
 	interval := durationOr(h.Interval, defaultHealthInterval)
 	timeout := durationOr(h.Timeout, defaultHealthTimeout)
 	retries := uint64(defaultHealthRetries)

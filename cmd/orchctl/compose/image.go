@@ -8,7 +8,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func (cr *converter) convertImage(s types.ServiceConfig, d specDraft) {
@@ -23,7 +23,7 @@ func (cr *converter) convertImage(s types.ServiceConfig, d specDraft) {
 		cr.addBuild(s, nil)
 	}
 	if cr.isOnlyBuilt(s) {
-		d.set(policyLine, fsm.PullNever, "pull")
+		d.set(policyLine, appspec.PullNever, "pull")
 	}
 	d.set(cr.lines.lineOf("services", s.Name, "image"), cr.imageName(s), "image")
 }

@@ -12,11 +12,12 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // restartPolicy is a service's restart, or its deploy.restart_policy, which takes precedence.
 type restartPolicy struct {
-	name    string // fsm.RestartAlways, fsm.RestartOnFailure or fsm.RestartNo
+	name    string // appspec.RestartAlways, appspec.RestartOnFailure or appspec.RestartNo
 	retries uint64 // 0 is no limit
 	at      []string
 	given   bool
@@ -46,11 +47,11 @@ func (cr *converter) readRestartPolicy(s types.ServiceConfig) restartPolicy {
 
 	switch name {
 	case "", "no", "none", "false":
-		p.name = fsm.RestartNo
+		p.name = appspec.RestartNo
 	case "on-failure":
-		p.name = fsm.RestartOnFailure
+		p.name = appspec.RestartOnFailure
 	case "always", "unless-stopped", "any":
-		p.name = fsm.RestartAlways
+		p.name = appspec.RestartAlways
 	}
 	if (p.name == "" || err != nil) && !cr.keepsEarlierDefaults(s.Name) {
 		cr.addError(fmt.Sprintf("expected %s, got %q", expected, value), p.at...)
@@ -111,13 +112,13 @@ func (cr *converter) convertLifecycle(s types.ServiceConfig, d specDraft) {
 	cr.convertDependencies(s, d)
 	policy := cr.readRestartPolicy(s)
 	line := cr.lines.lineOf(policy.at...)
-	limitsRestarts := (policy.given && policy.name == fsm.RestartNo) || policy.retries > 0
+	limitsRestarts := (policy.given && policy.name == appspec.RestartNo) || policy.retries > 0
 	switch {
 	case s.Deploy != nil && s.Deploy.Mode == "global-job":
 		cr.addError("global-job is not supported: use replicated-job, with replicas for the number of runs", "services", s.Name, "deploy", "mode")
 	case cr.runsOnce(s):
 		cr.convertRunOnce(s, policy, d)
-	case policy.name == fsm.RestartAlways && policy.retries == 0:
+	case policy.name == appspec.RestartAlways && policy.retries == 0:
 	case !cr.upgraded() && policy.given:
 		cr.addNote("ignored: a container that exits is always restarted; services that are created after "+finishUpgrade+" follow it", policy.at...)
 	case cr.keepsEarlierDefaults(s.Name) && policy.given:
@@ -125,8 +126,8 @@ func (cr *converter) convertLifecycle(s types.ServiceConfig, d specDraft) {
 			"to make exit code 0 final, set x-orch: {restart: on-failure}", policy.at...)
 	case cr.keepsEarlierDefaults(s.Name):
 	default:
-		if policy.name != fsm.RestartAlways {
-			d.set(line, fsm.RestartOnFailure, "restart")
+		if policy.name != appspec.RestartAlways {
+			d.set(line, appspec.RestartOnFailure, "restart")
 		}
 		if n := cr.network.find(s.Name); limitsRestarts && n.port != 0 {
 			cr.explain("a container that fails is restarted without limit", policy.at...)
@@ -149,33 +150,33 @@ func (cr *converter) convertRunOnce(s types.ServiceConfig, policy restartPolicy,
 		removeMappingKey(d.parent(line, []string{"health", key}), key)
 	}
 
-	d.set(line, fsm.HealthNone, "health", "type")
+	d.set(line, appspec.HealthNone, "health", "type")
 	line = cr.lines.lineOf(policy.at...)
 	switch {
-	case policy.name == fsm.RestartNo:
+	case policy.name == appspec.RestartNo:
 	case policy.retries > 0:
-		d.set(line, fmt.Sprintf("%s:%d", fsm.RestartOnFailure, policy.retries), "restart")
+		d.set(line, fmt.Sprintf("%s:%d", appspec.RestartOnFailure, policy.retries), "restart")
 	default:
-		d.set(line, fsm.RestartOnFailure, "restart")
+		d.set(line, appspec.RestartOnFailure, "restart")
 	}
 
-	if policy.name == fsm.RestartAlways {
+	if policy.name == appspec.RestartAlways {
 		cr.explain("the service runs once, so it is restarted only after a failure", policy.at...)
 	}
 }
 
 // conditions maps Compose's conditions to those of a spec.
 var conditions = map[string]string{
-	types.ServiceConditionStarted:               fsm.ConditionStarted,
-	types.ServiceConditionHealthy:               fsm.ConditionHealthy,
-	types.ServiceConditionCompletedSuccessfully: fsm.ConditionCompleted,
+	types.ServiceConditionStarted:               appspec.ConditionStarted,
+	types.ServiceConditionHealthy:               appspec.ConditionHealthy,
+	types.ServiceConditionCompletedSuccessfully: appspec.ConditionCompleted,
 }
 
 // convertDependencies converts depends_on, to which the parser has added the services under links.
 func (cr *converter) convertDependencies(s types.ServiceConfig, d specDraft) {
 	for _, name := range slices.Sorted(maps.Keys(s.DependsOn)) {
 		dependency, at := s.DependsOn[name], []string{"services", s.Name, "depends_on", name}
-		condition := cmp.Or(conditions[dependency.Condition], fsm.ConditionStarted)
+		condition := cmp.Or(conditions[dependency.Condition], appspec.ConditionStarted)
 		if _, active := cr.project.Services[name]; !active {
 			continue // the parser has refused it if it is required and its profile is inactive
 		}
@@ -187,7 +188,7 @@ func (cr *converter) convertDependencies(s types.ServiceConfig, d specDraft) {
 		switch {
 		case dependency.Required:
 		case cr.hasOptionalDependencies():
-			condition += fsm.OptionalSuffix
+			condition += appspec.OptionalSuffix
 		default:
 			cr.addNote("the service waits for this dependency even if that fails: "+applyAfterUpgrade, append(at, "required")...)
 		}

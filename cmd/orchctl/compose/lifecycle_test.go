@@ -7,12 +7,12 @@ import (
 	"testing"
 	"time"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestRestartAndDependsOn(t *testing.T) {
 	const awaited = "\n  b: {image: x, depends_on: {a: {condition: service_completed_successfully}}}"
-	earlier, notUpgraded := Cluster{Running: map[string]fsm.Spec{"a": {}}}, Cluster{Level: fsm.ComposeLevel - 1}
+	earlier, notUpgraded := Cluster{Running: map[string]appspec.Spec{"a": {}}}, Cluster{Level: appspec.ComposeLevel - 1}
 	for _, c := range []struct {
 		services string // a's keys, and further services
 		cluster  Cluster

@@ -11,7 +11,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Compose sets no limits. These remain, so that a fork bomb or a request that is never answered
@@ -21,7 +21,7 @@ const (
 	responseTimeout = time.Hour
 )
 
-// The limits of services that keep the defaults from before fsm.ComposeLevel. They also have the
+// The limits of services that keep the defaults from before appspec.ComposeLevel. They also have the
 // native defaults for CPUs and requests.
 const (
 	earlierMemoryMiB = 1024
@@ -38,18 +38,20 @@ const (
 // has one.
 func (p Project) Limits() string {
 	var limits, earlier []string
-	add := func(applies func(fsm.Spec) bool, text string) {
+	add := func(applies func(appspec.Spec) bool, text string) {
 		if slices.ContainsFunc(p.Specs, applies) {
 			limits = append(limits, text)
 		}
 	}
-	add(func(s fsm.Spec) bool { return s.Resources.Pids == defaultPids }, fmt.Sprintf("%d processes in a container (pids_limit)", defaultPids))
+	add(func(s appspec.Spec) bool { return s.Resources.Pids == defaultPids }, fmt.Sprintf("%d processes in a container (pids_limit)", defaultPids))
 
-	add(func(s fsm.Spec) bool {
-		return s.HealthType() != fsm.HealthNone && time.Duration(s.Health.StartTimeout) == minStartTimeout
+	add(func(s appspec.Spec) bool {
+		return s.HealthType() != appspec.HealthNone && time.Duration(s.Health.StartTimeout) == minStartTimeout
 	}, fmt.Sprintf("%.0f minutes to become healthy (healthcheck.start_period)", minStartTimeout.Minutes()))
 
-	add(func(s fsm.Spec) bool { return s.Protocol != fsm.TCP && time.Duration(s.Timeout) == responseTimeout }, "an hour to begin an HTTP response")
+	add(func(s appspec.Spec) bool {
+		return s.Protocol != appspec.TCP && time.Duration(s.Timeout) == responseTimeout
+	}, "an hour to begin an HTTP response")
 	for _, s := range p.Specs {
 		if s.Resources.MemoryMiB == earlierMemoryMiB && s.Resources.Pids == earlierPids {
 			earlier = append(earlier, s.Name)
@@ -85,7 +87,7 @@ func (cr *converter) convertScaleAndLimits(s types.ServiceConfig, d specDraft) {
 	d.set(replicas, s.GetScale(), "scale", "min")
 	d.set(replicas, s.GetScale(), "scale", "max")
 
-	named := fsm.Resources{
+	named := appspec.Resources{
 		MemoryMiB: toMiB(cmp.Or(max(0, limits.MemoryBytes), max(0, s.MemLimit))),
 		CPUs:      max(0, float64(cmp.Or(limits.NanoCPUs.Value(), s.CPUS))),
 		Pids:      cmp.Or(max(0, limits.Pids), max(0, s.PidsLimit)),
@@ -97,7 +99,7 @@ func (cr *converter) convertScaleAndLimits(s types.ServiceConfig, d specDraft) {
 		}
 	} else {
 		named = withDockerDefaults(named, s, min(limits.Pids, s.PidsLimit) < 0)
-		d.set(line(), fsm.Unlimited, "max_body")
+		d.set(line(), appspec.Unlimited, "max_body")
 		d.set(line(), responseTimeout.String(), "timeout")
 		d.set(line(), true, "expose_internal") // /api/v1/_ means nothing special to the application
 	}
@@ -112,7 +114,7 @@ func (cr *converter) convertScaleAndLimits(s types.ServiceConfig, d specDraft) {
 }
 
 // withDockerDefaults completes the limits that a file names as Docker does.
-func withDockerDefaults(r fsm.Resources, s types.ServiceConfig, unlimitedPids bool) fsm.Resources {
+func withDockerDefaults(r appspec.Resources, s types.ServiceConfig, unlimitedPids bool) appspec.Resources {
 	const defaultCPUPeriod = 100_000 // µs
 	if r.CPUs == 0 && s.CPUQuota > 0 {
 		r.CPUs = float64(s.CPUQuota) / float64(cmp.Or(max(0, s.CPUPeriod), defaultCPUPeriod))
@@ -121,7 +123,7 @@ func withDockerDefaults(r fsm.Resources, s types.ServiceConfig, unlimitedPids bo
 	switch {
 	case r.MemoryMiB == 0:
 	case s.MemSwapLimit < 0:
-		r.SwapMiB = fsm.Unlimited
+		r.SwapMiB = appspec.Unlimited
 	case s.MemSwapLimit == 0:
 		r.SwapMiB = r.MemoryMiB
 	default: // memswap_limit is the sum of memory and swap
@@ -132,7 +134,7 @@ func withDockerDefaults(r fsm.Resources, s types.ServiceConfig, unlimitedPids bo
 		r.Pids = maxPids
 	}
 
-	r.MemoryMiB, r.CPUs = cmp.Or(r.MemoryMiB, fsm.Unlimited), cmp.Or(r.CPUs, fsm.Unlimited)
+	r.MemoryMiB, r.CPUs = cmp.Or(r.MemoryMiB, appspec.Unlimited), cmp.Or(r.CPUs, appspec.Unlimited)
 	r.Pids = min(max(cmp.Or(r.Pids, defaultPids), minPids), maxPids)
 	return r
 }

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 
 	"orch/agent/api/specfile"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // readFound writes files to a new current directory, and reads them as apply does without -f.
@@ -23,7 +23,7 @@ func readFound(t *testing.T, in Input, files map[string]string) (Project, error)
 	if err := in.FindFiles(); err != nil {
 		return Project{}, err
 	}
-	return ReadFiles(t.Context(), in, func([]fsm.Spec) Cluster { return Cluster{} })
+	return ReadFiles(t.Context(), in, func([]appspec.Spec) Cluster { return Cluster{} })
 }
 
 func mustReadFound(t *testing.T, in Input, files map[string]string) Project {
@@ -276,7 +276,7 @@ func FuzzReadFiles(f *testing.F) {
 			t.Fatal(err)
 		}
 		in := Input{Files: []File{{file, []byte(first)}, {"second.yaml", []byte(second)}}, EnvFiles: []string{envFile}}
-		p, err := ReadFiles(t.Context(), in, func([]fsm.Spec) Cluster { return Cluster{} })
+		p, err := ReadFiles(t.Context(), in, func([]appspec.Spec) Cluster { return Cluster{} })
 		var faults specfile.Error
 		if errors.As(err, &faults); (len(faults) == 0) == (len(p.Specs) == 0) {
 			t.Errorf("%d specs and error %v, want either specs or faults", len(p.Specs), err)

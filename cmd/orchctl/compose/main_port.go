@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // chooseMainPort sets the container port and protocol of a service. Settings in x-orch take
@@ -26,7 +26,7 @@ func (cr *converter) chooseMainPort(n *serviceNetwork) {
 		n.chooseProtocol()
 	}
 	if protocol, given := n.extension["protocol"].(string); given {
-		n.protocol = cmp.Or(strings.ToLower(protocol), fsm.HTTP)
+		n.protocol = cmp.Or(strings.ToLower(protocol), appspec.HTTP)
 	}
 }
 
@@ -74,11 +74,11 @@ func (n *serviceNetwork) chooseProtocol() {
 	isPublicWithoutPort := n.extension["private"] == false && n.port == 0
 	switch {
 	case n.routed() || isPublishedAs80:
-		n.protocol = fsm.HTTP
+		n.protocol = appspec.HTTP
 	case n.port == grpcPort && health != nil:
-		n.protocol = fsm.HTTP2
+		n.protocol = appspec.HTTP2
 	case health["path"] != nil || n.declares("headers", "redirect", "page") || isPublicWithoutPort:
-		n.protocol = fsm.HTTP
+		n.protocol = appspec.HTTP
 	default: // also without a known port, so that no port passes through the HTTP proxy
 		n.protocol = n.inferProtocol()
 	}
@@ -113,7 +113,7 @@ func (n *serviceNetwork) surelyListens() bool {
 		return true
 	case n.isIdle() || slices.Contains(debugPorts, n.port):
 		return false
-	case n.main != nil && n.main.fixed() && (n.protocol == fsm.HTTP || n.publishesOnlyMainPort()):
+	case n.main != nil && n.main.fixed() && (n.protocol == appspec.HTTP || n.publishesOnlyMainPort()):
 		return true // a worker may inherit entries without a host port from an anchor
 	}
 	isSiteWithImageCommand := n.root && len(n.Command)+len(n.Entrypoint) == 0
@@ -135,13 +135,13 @@ func (n *serviceNetwork) isIdle() bool {
 	return idleCommandRE.MatchString(strings.Join(slices.Concat(n.Entrypoint, n.Command), " "))
 }
 
-// meantHTTPEarlier reports whether the rules from before fsm.ComposeLevel take an entry for a web site.
+// meantHTTPEarlier reports whether the rules from before appspec.ComposeLevel take an entry for a web site.
 func (m *portMapping) meantHTTPEarlier() bool {
 	asksForWebPort := m.asksFor(httpPort) || m.asksFor(httpsPort)
 	return m.isChanceHTTPPort() || (asksForWebPort && m.target != httpsPort)
 }
 
-// chooseEarlierProtocol follows the rules from before fsm.ComposeLevel. Another result would
+// chooseEarlierProtocol follows the rules from before appspec.ComposeLevel. Another result would
 // replace the containers of a running service.
 func (cr *converter) chooseEarlierProtocol(n *serviceNetwork) {
 	if n.port == 0 {
@@ -149,11 +149,11 @@ func (cr *converter) chooseEarlierProtocol(n *serviceNetwork) {
 	}
 	switch {
 	case n.routed() || (n.main != nil && n.main.meantHTTPEarlier()):
-		n.protocol = fsm.HTTP
+		n.protocol = appspec.HTTP
 	case n.protocol == "" && n.port != 0:
 		n.protocol = guessProtocol(n.port)
 	case n.protocol == "":
-		n.protocol = fsm.HTTP
+		n.protocol = appspec.HTTP
 	}
 }
 
@@ -182,9 +182,9 @@ func (cr *converter) inferEarlierPort(n *serviceNetwork) (port int, protocol str
 			case m[1] == "":
 				return port, ""
 			case slices.Contains(plainHTTPSchemes, m[1]):
-				return port, fsm.HTTP
+				return port, appspec.HTTP
 			}
-			return port, fsm.TCP
+			return port, appspec.TCP
 		}
 	}
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // A wrong guess of HTTP breaks the port, and a check of a closed port replaces the container.
@@ -37,7 +37,8 @@ func TestMainPortProtocolAndCheck(t *testing.T) {
 		"a: {image: x}|b: {image: x, command: ['a:1234@tcp(host)']}":                     "tcp/8000 none",
 	} {
 		a := findSpec(t, mustConvertServices(t, Cluster{}, strings.Split(services, "|")...), "a")
-		if got := fmt.Sprintf("%s/%d %s", cmp.Or(a.Protocol, fsm.HTTP), a.ContainerPort, a.HealthType()); got != want {
+		if got := fmt.Sprintf("%s/%d %s", cmp.Or(a.Protocol, appspec.HTTP), a.ContainerPort,
+			a.HealthType()); got != want {
 			t.Errorf("%s: main port and check are %s, want %s", services, got, want)
 		}
 	}

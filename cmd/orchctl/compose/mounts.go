@@ -9,7 +9,7 @@ import (
 
 	"orch/agent/api/specfile"
 	"orch/agent/runner/bundles"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // convertMounts converts the volumes, tmpfs mounts, configs and secrets of a service.
@@ -70,7 +70,7 @@ func (cr *converter) convertMounts(s types.ServiceConfig, d specDraft) {
 }
 
 // convertFileObject converts a top-level config or secret into a file.
-func (cr *converter) convertFileObject(from types.FileObjectConfig, target string, ref types.FileReferenceConfig, at ...string) (fsm.File, bool) {
+func (cr *converter) convertFileObject(from types.FileObjectConfig, target string, ref types.FileReferenceConfig, at ...string) (appspec.File, bool) {
 	content := []byte(from.Content)
 	problem := ""
 	switch {
@@ -89,10 +89,10 @@ func (cr *converter) convertFileObject(from types.FileObjectConfig, target strin
 
 	if problem != "" {
 		cr.addError(problem, at...)
-		return fsm.File{}, false
+		return appspec.File{}, false
 	}
 
-	f := fsm.FileOf(containerPath(target), content)
+	f := appspec.FileOf(containerPath(target), content)
 	f.Executable, f.Mode = ref.Mode != nil && *ref.Mode&0o111 != 0, cr.fileMode(ref, at...)
 	return f, true
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const maxServiceName = 31
@@ -143,7 +143,7 @@ func declaredNames(s types.ServiceConfig, specName string) []string {
 		names[i] = strings.ToLower(names[i])
 	}
 	slices.Sort(names)
-	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return !validSpec(fsm.Spec{Aliases: []string{name}}) })
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return !validSpec(appspec.Spec{Aliases: []string{name}}) })
 }
 
 // maxCheckedReplicas limits the search for the container names that Compose generates.
@@ -175,7 +175,7 @@ func (cr *converter) assignName(name string, claims []nameClaim, owner *serviceN
 
 	switch {
 	case name == owner.name, len(claims) > 1 && !ownName:
-	case !validSpec(fsm.Spec{Aliases: []string{name}}):
+	case !validSpec(appspec.Spec{Aliases: []string{name}}):
 		if used {
 			cr.refuseIfNew(owner, fmt.Sprintf("%q is not a valid host name: use letters, digits, dots, dashes and underscores", name), first.at...)
 		}
@@ -189,7 +189,7 @@ func (cr *converter) assignName(name string, claims []nameClaim, owner *serviceN
 }
 
 // validSpec reports whether the keys that are set in probe are valid.
-func validSpec(probe fsm.Spec) bool {
+func validSpec(probe appspec.Spec) bool {
 	_, invalid := firstFault(probe)
 	return !invalid
 }
@@ -203,7 +203,7 @@ func (cr *converter) convertNames(s types.ServiceConfig, d specDraft) {
 	if s.Hostname != "" || s.GetScale() != 1 || n.declares("scale") || n.earlier {
 		return
 	}
-	if name := n.ownName(); validSpec(fsm.Spec{Hostname: name}) {
+	if name := n.ownName(); validSpec(appspec.Spec{Hostname: name}) {
 		d.set(line, name, "hostname")
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // serviceNetwork says how one service is reached. The services of a file compete for names and
@@ -18,7 +18,7 @@ type serviceNetwork struct {
 	types.ServiceConfig
 	name      string         // in the cluster
 	extension map[string]any // x-orch
-	running   fsm.Spec       // zero if the service is new
+	running   appspec.Spec   // zero if the service is new
 	earlier   bool           // see keepsEarlierDefaults
 
 	references references // what it refers to
@@ -120,13 +120,13 @@ func (cr *converter) convertNetworking(s types.ServiceConfig, d specDraft) strin
 	if n.port != 0 {
 		d.set(line, n.port, "container_port")
 	}
-	if n.protocol != fsm.HTTP {
+	if n.protocol != appspec.HTTP {
 		d.set(line, n.protocol, "protocol")
 	}
 
-	checkType := fsm.HealthNone
+	checkType := appspec.HealthNone
 	if n.surelyListens() {
-		checkType = fsm.HealthTCP
+		checkType = appspec.HealthTCP
 	}
 	d.set(line, checkType, "health", "type")
 
@@ -138,7 +138,7 @@ func (cr *converter) convertNetworking(s types.ServiceConfig, d specDraft) strin
 	switch {
 	case publicPort != 0:
 		d.set(line, publicPort, "public_port")
-		ports = slices.Insert(ports, 0, fsm.PublishedPort{Public: publicPort})
+		ports = slices.Insert(ports, 0, appspec.PublishedPort{Public: publicPort})
 	case !n.root && !n.routed() && !n.declares("public_port"):
 		d.set(line, true, "private")
 	}
@@ -148,15 +148,15 @@ func (cr *converter) convertNetworking(s types.ServiceConfig, d specDraft) strin
 
 // splitPublicPorts returns the values of public_port and ports. The main port of a TCP service goes
 // into the former where it can, which every state level supports.
-func (cr *converter) splitPublicPorts(n *serviceNetwork) (publicPort int, ports []fsm.PublishedPort) {
+func (cr *converter) splitPublicPorts(n *serviceNetwork) (publicPort int, ports []appspec.PublishedPort) {
 	for _, m := range n.mappings {
-		p := fsm.PublishedPort{Public: m.public, Container: m.target}
+		p := appspec.PublishedPort{Public: m.public, Container: m.target}
 		if m.loopback {
-			p.Address = fsm.LoopbackAddress
+			p.Address = appspec.LoopbackAddress
 		}
 
-		isMainTCPPort := m == n.main && !m.loopback && n.protocol == fsm.TCP
-		inContainerRange := firstContainerPort <= m.public && m.public <= fsm.MaxPort
+		isMainTCPPort := m == n.main && !m.loopback && n.protocol == appspec.TCP
+		inContainerRange := firstContainerPort <= m.public && m.public <= appspec.MaxPort
 		switch {
 		case m.public == 0:
 		case isMainTCPPort && !inContainerRange && m.target != httpsPort:
@@ -174,7 +174,7 @@ func (cr *converter) splitPublicPorts(n *serviceNetwork) (publicPort int, ports 
 }
 
 // describe returns one line that says how the service is reached.
-func (n *serviceNetwork) describe(ports []fsm.PublishedPort) string {
+func (n *serviceNetwork) describe(ports []appspec.PublishedPort) string {
 	var parts []string
 	var public, loopback []int
 	if port, given := n.extension["public_port"].(int); given {
@@ -226,7 +226,7 @@ func (n *serviceNetwork) describe(ports []fsm.PublishedPort) string {
 // gRPC then fails while the container is healthy. Port 80 is hardly ever used for it.
 func (n *serviceNetwork) mayServeGRPC() bool {
 	isPublished := n.main != nil && (n.main.public != 0 || n.root)
-	return isPublished && n.protocol == fsm.HTTP && !n.declares("protocol") && n.port != httpPort
+	return isPublished && n.protocol == appspec.HTTP && !n.declares("protocol") && n.port != httpPort
 }
 
 // formatPorts returns a text such as "ports 80, 7000-7002".

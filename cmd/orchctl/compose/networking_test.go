@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // convertServices converts a file with one service on each line, starting at line 2. A line that
@@ -29,7 +30,7 @@ func mustConvertServices(t *testing.T, cluster Cluster, lines ...string) Project
 
 // runningCluster returns an upgraded cluster that runs a project with the defaults of a level.
 func runningCluster(p Project, defaultsLevel int) Cluster {
-	c := Cluster{Running: map[string]fsm.Spec{}, PortOwners: map[int]string{}}
+	c := Cluster{Running: map[string]appspec.Spec{}, PortOwners: map[int]string{}}
 	for _, s := range p.Specs {
 		s, _ = s.MapSecrets(func(_, _, _ string) (string, error) { return "sealed", nil })
 		s.DefaultsLevel = defaultsLevel
@@ -49,7 +50,7 @@ func runningCluster(p Project, defaultsLevel int) Cluster {
 func exposures(p Project) string {
 	var out []string
 	for _, s := range p.Specs {
-		words := append([]string{fmt.Sprintf("%s=%s/%d", s.Name, cmp.Or(s.Protocol, fsm.HTTP), s.ContainerPort)}, s.Hosts...)
+		words := append([]string{fmt.Sprintf("%s=%s/%d", s.Name, cmp.Or(s.Protocol, appspec.HTTP), s.ContainerPort)}, s.Hosts...)
 		words = append(words, s.Routes...)
 		if s.PublicPort != 0 {
 			words = append(words, fmt.Sprintf("public_port:%d", s.PublicPort))
@@ -94,7 +95,7 @@ func TestPublishedPortsStayWhereTheFileSays(t *testing.T) {
 		if got := exposures(p); got != want {
 			t.Errorf("%s: got %s, want %s", services, got, want)
 		}
-		if got := exposures(mustConvertServices(t, runningCluster(p, fsm.ComposeLevel), lines...)); got != want {
+		if got := exposures(mustConvertServices(t, runningCluster(p, appspec.ComposeLevel), lines...)); got != want {
 			t.Errorf("%s: applied again, got %s, want %s", services, got, want)
 		}
 	}
@@ -121,7 +122,7 @@ func TestProtocolAndHealthTypeNeedEvidence(t *testing.T) {
 		"a: {image: x, x-orch: {health: {path: /up}}}":    "http http",
 	} {
 		a := findSpec(t, mustConvertServices(t, Cluster{}, strings.Split(services, "|")...), "a")
-		if got := cmp.Or(a.Protocol, fsm.HTTP) + " " + a.HealthType(); got != want {
+		if got := cmp.Or(a.Protocol, appspec.HTTP) + " " + a.HealthType(); got != want {
 			t.Errorf("%s: protocol and health type are %s, want %s", services, got, want)
 		}
 	}
@@ -172,7 +173,7 @@ func TestNetworkingNotes(t *testing.T) {
 
 func TestPort80StaysWithItsOwner(t *testing.T) {
 	const a, b = "a: {image: x, ports: ['8081:80']}", "b: {image: x, ports: ['8082:80']}"
-	cluster := runningCluster(mustConvertServices(t, Cluster{}, b), fsm.ComposeLevel)
+	cluster := runningCluster(mustConvertServices(t, Cluster{}, b), appspec.ComposeLevel)
 	if got, want := exposures(mustConvertServices(t, cluster, a, b)), "a=http/80 8081:80, b=http/80 / 8082:80"; got != want {
 		t.Errorf("with a second web service: got %s, want %s", got, want)
 	}
@@ -188,14 +189,14 @@ func TestPort443WithCertificates(t *testing.T) {
 	if _, err := convertServices(t, Cluster{HasCertificates: true}, edge); err == nil || !strings.Contains(err.Error(), "x-orch: {hosts:") {
 		t.Errorf("new service: error = %v, want advice to use hosts", err)
 	}
-	cluster := runningCluster(mustConvertServices(t, Cluster{Level: fsm.ComposeLevel - 1}, edge), 0)
+	cluster := runningCluster(mustConvertServices(t, Cluster{Level: appspec.ComposeLevel - 1}, edge), 0)
 	cluster.HasCertificates = true
 	if got := exposures(mustConvertServices(t, cluster, edge)); got != "a=http/80 /" {
 		t.Errorf("running service: got %s, want only port 80", got)
 	}
 }
 
-// The first results are those of the release before fsm.ComposeLevel.
+// The first results are those of the release before appspec.ComposeLevel.
 func TestEarlierServicesKeepTheirAddressesAndContainers(t *testing.T) {
 	for services, want := range map[string][2]string{
 		"a: {image: x, container_name: cc, ports: ['3310:3310', '53:53/udp', '222:22']}": {"a=http/3310 /", "a=http/3310 / 3310:3310 222:22"},
@@ -207,22 +208,22 @@ func TestEarlierServicesKeepTheirAddressesAndContainers(t *testing.T) {
 		"a_b: {image: x, x-orch: {name: ab}}":                                            {"ab=http/8000", "ab=http/8000"},
 	} {
 		lines := strings.Split(services, "|")
-		before := mustConvertServices(t, Cluster{Level: fsm.ComposeLevel - 1}, lines...)
-		after := mustConvertServices(t, runningCluster(before, fsm.ComposeLevel-1), lines...)
+		before := mustConvertServices(t, Cluster{Level: appspec.ComposeLevel - 1}, lines...)
+		after := mustConvertServices(t, runningCluster(before, appspec.ComposeLevel-1), lines...)
 		if got := [2]string{exposures(before), exposures(after)}; got != want {
 			t.Errorf("%s: before and after the upgrade: got %q, want %q", services, got, want)
 		}
 		for i, s := range before.Specs {
-			if level, key := fsm.RequiredLevel(fsm.PutService{Spec: s}); level >= fsm.ComposeLevel {
+			if level, key := fsm.RequiredLevel(fsm.PutService{Spec: s}); level >= appspec.ComposeLevel {
 				t.Errorf("%s: %s needs level %d", services, key, level)
 			}
-			if !fsm.SameContainers(s, after.Specs[i]) {
+			if !appspec.SameContainers(s, after.Specs[i]) {
 				t.Errorf("%s: the upgrade changes\n%+v to\n%+v", services, s, after.Specs[i])
 			}
 		}
 	}
 	for _, services := range []string{"a_b: {image: x}", "a: {image: x, ports: ['81:80']}|b: {image: x, ports: ['80:80']}"} {
-		_, err := convertServices(t, Cluster{Level: fsm.ComposeLevel - 1}, strings.Split(services, "|")...)
+		_, err := convertServices(t, Cluster{Level: appspec.ComposeLevel - 1}, strings.Split(services, "|")...)
 		if err == nil || !strings.Contains(err.Error(), "orchctl upgrade --finish") {
 			t.Errorf("%s: error = %v, want advice to finish the upgrade", services, err)
 		}

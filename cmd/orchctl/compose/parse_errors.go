@@ -14,7 +14,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"orch/agent/api/specfile"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The parser's errors have no types, and several formats.
@@ -270,7 +270,7 @@ func (cr *converter) markEdited(line int) bool {
 
 // checkUnknownKeys reports the unknown keys of all services, with a suggestion for each.
 func (cr *converter) checkUnknownKeys() {
-	known, specKeys := yamlKeys(reflect.TypeFor[types.ServiceConfig]()), yamlKeys(reflect.TypeFor[fsm.Spec]())
+	known, specKeys := yamlKeys(reflect.TypeFor[types.ServiceConfig]()), yamlKeys(reflect.TypeFor[appspec.Spec]())
 	for _, name := range cr.lines.serviceNames() {
 		definitions, _ := cr.lines.find([]string{"services", name})
 		for _, definition := range definitions {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // assignRoot gives the route / to the service that asks for port 80, or that already has it.
@@ -18,7 +18,7 @@ func (a portAssigner) assignRoot() {
 	for _, n := range a.network {
 		routes, _ := n.extension["routes"].([]any)
 		switch {
-		case n.protocol == fsm.TCP || n.extension["private"] == true || n.declinesRoutes():
+		case n.protocol == appspec.TCP || n.extension["private"] == true || n.declinesRoutes():
 		case n.routed():
 			if !n.declares("hosts") && (len(routes) == 0 || slices.Contains(routes, "/")) {
 				a.claim(httpPort, n, n.at("x-orch", "routes"))
@@ -69,7 +69,7 @@ func (a portAssigner) offerRoot(n *serviceNetwork) {
 	}
 }
 
-func servesRoot(s fsm.Spec) bool {
+func servesRoot(s appspec.Spec) bool {
 	return s.Public() && len(s.Hosts) == 0 && slices.Contains(s.Routes, "/")
 }
 
@@ -78,7 +78,7 @@ func (n *serviceNetwork) isWebService() bool {
 	if n.extension["private"] == true {
 		return false
 	}
-	publishesHTTP := n.main != nil && n.protocol != fsm.TCP
+	publishesHTTP := n.main != nil && n.protocol != appspec.TCP
 	return n.routed() || publishesHTTP || slices.ContainsFunc(n.mappings, n.looksLikeWeb)
 }
 
@@ -109,7 +109,7 @@ func (n *serviceNetwork) isAdminTool() bool {
 
 // isTCPByGuess reports whether the main port is TCP although the file neither declares that nor has TLS settings.
 func (n *serviceNetwork) isTCPByGuess() bool {
-	return n.protocol == fsm.TCP && !n.declares("protocol") && !n.hasTLSSettings()
+	return n.protocol == appspec.TCP && !n.declares("protocol") && !n.hasTLSSettings()
 }
 
 // notePlainTCP tells the user of a published main port that may be HTTP, but is not proxied as such.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestWhoGetsPort80Unasked(t *testing.T) {
@@ -32,7 +32,7 @@ func TestWhoGetsPort80Unasked(t *testing.T) {
 		"a: {image: x, ports: ['5000:5000'], command: flask --app shop run --debug}":        "",
 	} {
 		p := mustConvertServices(t, Cluster{}, strings.Split(services, "|")...)
-		if got := runningCluster(p, fsm.ComposeLevel).RootOwner; got != want || p.UnaskedPort80 != want {
+		if got := runningCluster(p, appspec.ComposeLevel).RootOwner; got != want || p.UnaskedPort80 != want {
 			t.Errorf("%s: port 80 goes to %q and is reported for %q, want %q", services, got, p.UnaskedPort80, want)
 		}
 	}
@@ -50,7 +50,8 @@ func TestPort80AtALaterApply(t *testing.T) {
 		{a, "a: {image: adminer, ports: ['8081:80']}", "a=http/80 / 8081:80", "routes: []"},
 		{"a: {image: x, ports: ['80:80']}", a, "a=http/80 / 8081:80", "routes: []"},
 	} {
-		cluster := runningCluster(mustConvertServices(t, Cluster{}, strings.Split(c.first, "|")...), fsm.ComposeLevel)
+		cluster := runningCluster(mustConvertServices(t, Cluster{}, strings.Split(c.first, "|")...),
+			appspec.ComposeLevel)
 		p := mustConvertServices(t, cluster, c.second)
 		if notes := strings.Join(p.Notes, "\n"); exposures(p) != c.want || p.UnaskedPort80 != "" || !strings.Contains(notes, c.note) || c.note == "" && notes != "" {
 			t.Errorf("%+v: got %s, reported for %q, with notes %q", c, exposures(p), p.UnaskedPort80, notes)
@@ -69,7 +70,8 @@ func TestPossibleWebPortAsPlainTCPIsNoted(t *testing.T) {
 		"a: {image: x, ports: ['8443:8443']}":                                           {},
 	} {
 		first := mustConvertServices(t, Cluster{}, service)
-		for i, p := range []Project{first, mustConvertServices(t, runningCluster(first, fsm.ComposeLevel), service)} {
+		for i, p := range []Project{first, mustConvertServices(t, runningCluster(first, appspec.ComposeLevel),
+			service)} {
 			if strings.Contains(strings.Join(p.Notes, "\n"), "plain TCP") != want[i] {
 				t.Errorf("%s: notes of apply %d = %q, want one on TCP: %t", service, i+1, p.Notes, want[i])
 			}

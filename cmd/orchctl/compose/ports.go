@@ -9,7 +9,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // These tables guess the protocol of a port when the file does not specify one. The rule is
@@ -94,18 +94,18 @@ func (n *serviceNetwork) inferProtocol() string {
 
 	switch {
 	case other || tcpPorts[port] || slices.Contains(tlsPorts, port) || slices.Contains(grpcPorts, port):
-		return fsm.TCP
+		return appspec.TCP
 	case slices.Contains(tcpImages, imageBaseName(n.Image)) || n.hasTLSSettings():
-		return fsm.TCP
+		return appspec.TCP
 	case port != httpPort && n.usesPort80(): // port 80 of an HTTP service's name leads to its main port
-		return fsm.TCP
-	case http && guessProtocol(port) == fsm.HTTP: // MinIO on port 9000 must not compete for port 80
-		return fsm.HTTP
+		return appspec.TCP
+	case http && guessProtocol(port) == appspec.HTTP: // MinIO on port 9000 must not compete for port 80
+		return appspec.HTTP
 	case slices.Contains(usualHTTPPorts, port) && (published || port == 80 || !bare):
-		return fsm.HTTP
+		return appspec.HTTP
 	}
 
-	return fsm.TCP
+	return appspec.TCP
 }
 
 // usesPort80 reports whether other services connect to port 80. Beside an address with the main
@@ -122,16 +122,16 @@ func (n *serviceNetwork) usesPort80() bool {
 func guessProtocol(port int) string {
 	switch {
 	case tcpPorts[port]:
-		return fsm.TCP
+		return appspec.TCP
 	case port == grpcPort:
-		return fsm.HTTP2
+		return appspec.HTTP2
 	}
 	for _, r := range httpPortRanges {
 		if r[0] <= port && port <= r[1] {
-			return fsm.HTTP
+			return appspec.HTTP
 		}
 	}
-	return fsm.TCP
+	return appspec.TCP
 }
 
 var listenSettingRE = regexp.MustCompile(`(?i)port|listen|bind|flags|args`)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // This file has what Input.Preview changes. The caller rewrites the specs.
@@ -39,7 +39,7 @@ func (cr *converter) adaptToPreview(n *serviceNetwork) {
 	// The hosts are replaced, so their variables need not be set.
 	hosts, _ := n.extension["hosts"].([]any)
 	for i := range hosts {
-		if host, ok := hosts[i].(string); ok && !validSpec(fsm.Spec{Hosts: []string{host}}) {
+		if host, ok := hosts[i].(string); ok && !validSpec(appspec.Spec{Hosts: []string{host}}) {
 			hosts[i] = strings.Join(append(splitList(host, "."), "unset.invalid"), ".")
 		}
 	}
@@ -51,6 +51,6 @@ func (cr *converter) adaptToPreview(n *serviceNetwork) {
 		cr.addNote("left out of a preview, because this looks like a tool for developers; to give it a host, set x-orch: {hosts: [NAME]}", n.at("ports")...)
 		n.mappings, n.main = nil, nil
 	case n.isTCPByGuess() && n.looksLikeWeb(n.main) && !usesOtherProtocol:
-		n.protocol = fsm.HTTP
+		n.protocol = appspec.HTTP
 	}
 }

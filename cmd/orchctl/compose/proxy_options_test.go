@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const passwordHash = "$2y$04$Q5wj4988FOaLkavfFF0xheWhc8l64jsJ0.nZYnF9AXYeRDcum.HSS"
@@ -26,7 +26,7 @@ func TestProxyOptionsApplyToAPublishedPort(t *testing.T) {
 	if !s.Compress || !s.Sticky || len(s.Allow) != 1 || s.RateLimit == nil || s.BasicAuth["ann"] != passwordHash || s.BasicAuth["bob"] != passwordHash {
 		t.Errorf("spec = %+v, want all five keys", s)
 	}
-	if without, err := convertWithExtension(t, "", ""); err != nil || !fsm.SameContainers(s, findSpec(t, without, "web")) {
+	if without, err := convertWithExtension(t, "", ""); err != nil || !appspec.SameContainers(s, findSpec(t, without, "web")) {
 		t.Errorf("the keys change the containers (error: %v)", err)
 	}
 }
@@ -56,11 +56,11 @@ func TestAlertIsReadFromTheExtension(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := findSpec(t, p, "web")
-	if want := (fsm.AlertRules{Errors: "off", P95: "1.5s", Memory: "80%"}); s.Alert != want {
+	if want := (appspec.AlertRules{Errors: "off", P95: "1.5s", Memory: "80%"}); s.Alert != want {
 		t.Errorf("alert = %+v, want %+v", s.Alert, want)
 	}
 	without, err := convertWithExtension(t, "", "")
-	if err != nil || !fsm.SameContainers(s, findSpec(t, without, "web")) {
+	if err != nil || !appspec.SameContainers(s, findSpec(t, without, "web")) {
 		t.Errorf("alert changes the containers (error: %v)", err)
 	}
 	for _, value := range []string{"false", "10"} {
@@ -81,7 +81,7 @@ func TestKeepAliveChangesNoContainer(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if s := findSpec(t, p, "web"); s.ReusesConnections() || !fsm.SameContainers(s, findSpec(t, without, "web")) {
+	if s := findSpec(t, p, "web"); s.ReusesConnections() || !appspec.SameContainers(s, findSpec(t, without, "web")) {
 		t.Errorf("spec = %+v, want the same containers without keep-alive", s)
 	}
 }
@@ -107,7 +107,7 @@ func TestMaxInFlightOfAnInternalServiceNeedsHTTP(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if s := findSpec(t, limited, "api"); s.MaxInFlight != 8 || !fsm.SameContainers(s, findSpec(t, without, "api")) {
+	if s := findSpec(t, limited, "api"); s.MaxInFlight != 8 || !appspec.SameContainers(s, findSpec(t, without, "api")) {
 		t.Errorf("spec = %+v, want the same containers with a limit of 8", s)
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // A port that the file leaves to chance comes from this range if its own number is not free. Linux
@@ -68,7 +68,7 @@ func (n *serviceNetwork) publishes(m *portMapping) bool {
 	case m == n.main && n.declares("public_port"):
 		return false
 	case m.oneAddress:
-		return m == n.main && n.protocol == fsm.TCP // as in earlier releases; a new service is refused
+		return m == n.main && n.protocol == appspec.TCP // as in earlier releases; a new service is refused
 	case !m.fixed() && m.target == n.port:
 		servedByProxy := n.routed() || (n.root && m.first == 0)
 		return m.loopback || !servedByProxy
@@ -120,7 +120,7 @@ func (a portAssigner) owner(port int) string {
 
 // runsOn reports whether the running version of a service has a port of the nodes.
 func (n *serviceNetwork) runsOn(port int) bool {
-	return n.running.PublicPort == port || slices.ContainsFunc(n.running.Ports, func(p fsm.PublishedPort) bool { return p.Public == port })
+	return n.running.PublicPort == port || slices.ContainsFunc(n.running.Ports, func(p appspec.PublishedPort) bool { return p.Public == port })
 }
 
 // servesOtherProtocol reports whether a port of the container is known not to serve plain HTTP.
@@ -131,7 +131,7 @@ func (n *serviceNetwork) servesOtherProtocol(port int) bool {
 // assignFixed publishes a port where the file says.
 func (a portAssigner) assignFixed(n *serviceNetwork, m *portMapping) {
 	port := m.first
-	isPublicHTTP := !m.loopback && n.protocol != fsm.TCP
+	isPublicHTTP := !m.loopback && n.protocol != appspec.TCP
 	reachesService := m == n.main || m.target == n.port || n.routed()
 	switch {
 	case port == httpPort && isPublicHTTP && reachesService:
@@ -139,7 +139,7 @@ func (a portAssigner) assignFixed(n *serviceNetwork, m *portMapping) {
 		if isGuessed && n.servesOtherProtocol(m.target) {
 			a.addError(fmt.Sprintf("port 80 of the nodes carries only plain HTTP, which port %d does not serve: choose another host port", m.target), m.at...)
 		}
-	case port == httpPort && (m.loopback || n.protocol != fsm.TCP || m != n.main):
+	case port == httpPort && (m.loopback || n.protocol != appspec.TCP || m != n.main):
 		a.refuseIfNew(n, fmt.Sprintf("port 80 belongs to the nodes' HTTP proxy, which serves one port of a service on all addresses: choose another host port, such as 8080:%d", m.target), m.at...)
 	case port == httpsPort && (n.routed() || a.cluster.HasCertificates):
 		a.leaveTLSToNodes(n, m)

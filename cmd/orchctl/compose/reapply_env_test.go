@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func mustConvertWithEnv(t *testing.T, services, env string, cluster Cluster) Project {
@@ -35,7 +36,7 @@ func TestEnvFileChangesOnlyServicesThatUseTheValue(t *testing.T) {
 	} {
 		for _, env := range [][2]string{{c.before, c.after}, {c.after, c.before}} {
 			first := mustConvertWithEnv(t, app+c.other, env[0], Cluster{})
-			clusters := []Cluster{runningCluster(first, fsm.ComposeLevel)}
+			clusters := []Cluster{runningCluster(first, appspec.ComposeLevel)}
 			if !c.onlyIfRunning {
 				clusters = append(clusters, Cluster{})
 			}
@@ -56,7 +57,7 @@ func TestChangedValuesFromEnvFileArriveSealed(t *testing.T) {
 		"base: {image: x, command: [serve, 'a $A b'], env_file: .env}\n  other: {extends: base}",
 	} {
 		first := mustConvertWithEnv(t, services, "A=zebra", Cluster{})
-		for _, cluster := range []Cluster{{}, runningCluster(first, fsm.ComposeLevel)} {
+		for _, cluster := range []Cluster{{}, runningCluster(first, appspec.ComposeLevel)} {
 			s := findSpec(t, mustConvertWithEnv(t, services, "A=okapi", cluster), "other")
 			if s.ExpandSecrets(s.Command)[1] != "a okapi b" || strings.Contains(s.Command[1], "okapi") || len(s.Env) > 0 || len(s.SecretEnv) != 1 {
 				t.Errorf("%s: command = %q, secrets = %q, env = %q; want the new value, sealed", services, s.Command, s.SecretArgs, s.Env)
@@ -72,13 +73,15 @@ func TestGuessedPortFollowsChangesThatCouldBreakIt(t *testing.T) {
 		port                 int
 		protocol, check      string
 	}{
-		{"{image: x}", "URL=other:7000", "URL=other:7001", 7001, fsm.TCP, fsm.HealthTCP},
-		{"{image: x, environment: [PORT]}", "URL=other:7000\nPORT=7000", "PORT=7001", 8000, fsm.TCP, fsm.HealthNone},
-		{"{image: 'x:${TAG}'}", "URL=other:7000\nTAG=1", "TAG=2", 8000, fsm.TCP, fsm.HealthNone},
-		{"{image: x, ports: ['8080:8080']}", "", "URL=grpc://other:8080", 8080, fsm.TCP, fsm.HealthTCP},
+		{"{image: x}", "URL=other:7000", "URL=other:7001", 7001, appspec.TCP, appspec.HealthTCP},
+		{"{image: x, environment: [PORT]}", "URL=other:7000\nPORT=7000", "PORT=7001", 8000, appspec.TCP,
+			appspec.HealthNone},
+		{"{image: 'x:${TAG}'}", "URL=other:7000\nTAG=1", "TAG=2", 8000, appspec.TCP, appspec.HealthNone},
+		{"{image: x, ports: ['8080:8080']}", "", "URL=grpc://other:8080", 8080, appspec.TCP, appspec.HealthTCP},
 	} {
 		first := mustConvertWithEnv(t, app+c.other, c.before, Cluster{})
-		s := findSpec(t, mustConvertWithEnv(t, app+c.other, c.after, runningCluster(first, fsm.ComposeLevel)), "other")
+		s := findSpec(t, mustConvertWithEnv(t, app+c.other, c.after, runningCluster(first, appspec.ComposeLevel)),
+			"other")
 		if s.ContainerPort != c.port || s.Protocol != c.protocol || s.Health.Type != c.check {
 			t.Errorf("%+v: got port %d, protocol %q, check %s", c, s.ContainerPort, s.Protocol, s.Health.Type)
 		}
@@ -93,7 +96,7 @@ func TestUnchangedFileOfLevel17ReplacesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, level := range []int{17, fsm.NewestLevel} {
-		cluster := runningCluster(released, fsm.ComposeLevel)
+		cluster := runningCluster(released, appspec.ComposeLevel)
 		cluster.Level = level
 		p := convertFile(t, "testdata/level-17/compose.yaml", cluster)
 		for _, old := range released.Specs {

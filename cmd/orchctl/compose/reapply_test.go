@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestMigrationDirectoriesAreSentWithEachApply(t *testing.T) {
@@ -23,7 +24,7 @@ func TestReadOnlyMountOfAnExistingVolumeNeedsAChoice(t *testing.T) {
 	if err != nil || len(first.Specs[0].Volumes) != 1 {
 		t.Fatalf("mounts = %s, %v; want a volume", describeBinds(first), err)
 	}
-	_, err = readBinds(t, "m: {image: x, volumes: ['./steps:/steps:ro']}", files, runningCluster(first, fsm.ComposeLevel))
+	_, err = readBinds(t, "m: {image: x, volumes: ['./steps:/steps:ro']}", files, runningCluster(first, appspec.ComposeLevel))
 	if err == nil || !strings.Contains(err.Error(), "':ro' does not send its local files") {
 		t.Errorf("error = %v, want a refusal", err)
 	}
@@ -36,7 +37,7 @@ func TestCodeInAVolumeIsNotedAtEachApply(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	second, err := readBinds(t, service, files, runningCluster(first, fsm.ComposeLevel))
+	second, err := readBinds(t, service, files, runningCluster(first, appspec.ComposeLevel))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +66,7 @@ func TestHealthyWithinShortensTheStartDeadline(t *testing.T) {
 }
 
 func TestMarksAreSentOnlyToAClusterThatRecordsThem(t *testing.T) {
-	for level, want := range map[int]fsm.SpecMarks{
+	for level, want := range map[int]appspec.SpecMarks{
 		fsm.DeploymentLevel - 1: {},
 		fsm.DeploymentLevel:     {Compose: true, GuessedCheck: true},
 	} {

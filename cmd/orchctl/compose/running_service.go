@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // What is sealed in a service, and which port it is assumed to have, also depends on the other
@@ -97,7 +97,7 @@ func (n *serviceNetwork) keepRunningPort() {
 			n.incoming = incoming
 			return
 		}
-		if len(incoming) > 0 && guess.protocol == fsm.TCP && n.running.Protocol != fsm.TCP && hasPort {
+		if len(incoming) > 0 && guess.protocol == appspec.TCP && n.running.Protocol != appspec.TCP && hasPort {
 			return // the HTTP proxy would break the new client
 		}
 	}
@@ -105,14 +105,15 @@ func (n *serviceNetwork) keepRunningPort() {
 
 // isGuessOfRunning reports whether the running service has the port, protocol and check of n.
 func (n *serviceNetwork) isGuessOfRunning() bool {
-	samePort := fsm.Spec{ContainerPort: n.port}.WithDefaults().ContainerPort == n.running.ContainerPort
-	sameProtocol := n.declares("protocol") || n.protocol == cmp.Or(n.running.Protocol, fsm.HTTP)
+	samePort := appspec.Spec{ContainerPort: n.port}.WithDefaults().ContainerPort == n.running.ContainerPort
+	sameProtocol := n.declares("protocol") || n.protocol == cmp.Or(n.running.Protocol, appspec.HTTP)
 	if !samePort || !sameProtocol {
 		return false
 	}
 	check := n.running.Health.Type
-	guessesCheck := n.HealthCheck == nil && !n.declares("health") && (check == fsm.HealthTCP || check == fsm.HealthNone)
-	return !guessesCheck || n.surelyListens() == (check == fsm.HealthTCP)
+	guessesCheck := n.HealthCheck == nil && !n.declares("health") &&
+		(check == appspec.HealthTCP || check == appspec.HealthNone)
+	return !guessesCheck || n.surelyListens() == (check == appspec.HealthTCP)
 }
 
 // listensAsBefore reports whether nothing suggests that a service has another port than when it was

@@ -11,7 +11,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // convertRuntime converts the settings of the container's process. As with Compose, the root file
@@ -53,7 +53,7 @@ func (cr *converter) convertRuntime(s types.ServiceConfig, d specDraft, at func(
 	d.set(at("cap_drop"), cr.effectiveCapabilities(s), "capabilities")
 
 	for _, name := range slices.Sorted(maps.Keys(s.Labels)) {
-		if fault, invalid := firstFault(fsm.Spec{Labels: map[string]string{name: ""}}); invalid {
+		if fault, invalid := firstFault(appspec.Spec{Labels: map[string]string{name: ""}}); invalid {
 			cr.addNote("ignored: expected "+fault.Want, "services", s.Name, "labels", name)
 			continue
 		}
@@ -78,11 +78,11 @@ var optionalCapabilities = []string{"IPC_LOCK", "SYS_NICE", "SYS_PTRACE", "SYS_R
 func (cr *converter) effectiveCapabilities(s types.ServiceConfig) []string {
 	caps := []string{"default"}
 	for _, c := range s.CapDrop {
-		switch c = fsm.NormalCapability(c); {
+		switch c = appspec.NormalCapability(c); {
 		case c == "ALL":
 			caps = nil
 		case slices.Contains(caps, "default"):
-			caps = slices.Clone(fsm.DefaultCapabilities)
+			caps = slices.Clone(appspec.DefaultCapabilities)
 			fallthrough
 		default:
 			caps = slices.DeleteFunc(caps, func(k string) bool { return k == c })
@@ -90,11 +90,11 @@ func (cr *converter) effectiveCapabilities(s types.ServiceConfig) []string {
 	}
 
 	for i, c := range s.CapAdd {
-		c = fsm.NormalCapability(c)
+		c = appspec.NormalCapability(c)
 		switch at := []string{"services", s.Name, "cap_add", strconv.Itoa(i)}; {
 		case slices.Contains(optionalCapabilities, c):
 			cr.addNote(c+" is not granted: programs usually run without it, and may log a warning", at...)
-		case !slices.Contains(fsm.DefaultCapabilities, c):
+		case !slices.Contains(appspec.DefaultCapabilities, c):
 			cr.addError(c+" is not granted: "+noPrivileges, at...)
 		case !slices.Contains(caps, c) && !slices.Contains(caps, "default"):
 			caps = append(caps, c)

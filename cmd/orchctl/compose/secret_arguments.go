@@ -12,7 +12,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"go.yaml.in/yaml/v3"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // passwordOptionPattern matches an option whose next word is a secret.
@@ -170,7 +170,7 @@ type draftCommand struct {
 	running []string // the same command of the running service
 }
 
-func (d specDraft) commands(running fsm.Spec) []draftCommand {
+func (d specDraft) commands(running appspec.Spec) []draftCommand {
 	commands := []draftCommand{
 		{[]string{"entrypoint"}, "entrypoint", running.Entrypoint},
 		{[]string{"command"}, "command", running.Command},

@@ -8,7 +8,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestSecretNames(t *testing.T) {
@@ -62,15 +62,15 @@ func TestOrdinaryArgumentsAreNotSealed(t *testing.T) {
 
 func TestRunningServiceKeepsUnsealedValuesUntilTheyChange(t *testing.T) {
 	const service = "a: {image: x, command: 'app --password hunter2', environment: {DB_PASS: hunter2}}"
-	before := mustConvertServices(t, Cluster{Level: fsm.ComposeLevel - 1}, service)
+	before := mustConvertServices(t, Cluster{Level: appspec.ComposeLevel - 1}, service)
 	if len(before.Specs[0].SecretArgs) > 0 || len(before.Notes) != 1 || !strings.Contains(before.Notes[0], "upgrade --finish") {
 		t.Errorf("before the upgrade: secrets = %q, notes = %q, want only a note", before.Specs[0].SecretArgs, before.Notes)
 	}
 	running := &before.Specs[0]
 	running.Env, running.SecretEnv = running.SecretEnv, nil // earlier releases did not know that name
-	cluster := runningCluster(before, fsm.ComposeLevel-1)
+	cluster := runningCluster(before, appspec.ComposeLevel-1)
 	same := mustConvertServices(t, cluster, service)
-	if !fsm.SameContainers(*running, same.Specs[0]) || len(same.Notes) != 1 || !strings.Contains(same.Notes[0], staysUnsealed) {
+	if !appspec.SameContainers(*running, same.Specs[0]) || len(same.Notes) != 1 || !strings.Contains(same.Notes[0], staysUnsealed) {
 		t.Errorf("unchanged file: spec = %+v, notes = %q, want the same containers and one note", same.Specs[0], same.Notes)
 	}
 	changed := mustConvertServices(t, cluster, strings.ReplaceAll(service, "hunter2", "hunter3")).Specs[0]
@@ -101,7 +101,7 @@ func FuzzSealArguments(f *testing.F) {
 		d.set(1, []string{first, second, password}, "command")
 		_, want := d.stringList("command")
 		cr.sealArguments(s, d)
-		var spec fsm.Spec
+		var spec appspec.Spec
 		if err := d.root.Decode(&spec); err != nil || !slices.Equal(spec.ExpandSecrets(spec.Command), want) {
 			t.Errorf("%q became %q with secrets %q: %v", want, spec.Command, spec.SecretArgs, err)
 		}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 var (
@@ -46,15 +46,15 @@ func (cr *converter) sealFiles(s types.ServiceConfig, m *serviceMounts) {
 		at, listed := m.toSeal[f.Target]
 		switch {
 		case f.Secret:
-		case !listed && slices.ContainsFunc(running.Files, func(r fsm.File) bool { return r.Target == f.Target && r.Secret }):
+		case !listed && slices.ContainsFunc(running.Files, func(r appspec.File) bool { return r.Target == f.Target && r.Secret }):
 			m.files[i].Secret = true
-			m.files[i].Secret = fsm.FilesFit(m.files)
+			m.files[i].Secret = appspec.FilesFit(m.files)
 		case !listed:
-		case slices.ContainsFunc(running.Files, func(r fsm.File) bool { return r.Target == f.Target && r.Content == f.Content && !r.Secret }):
+		case slices.ContainsFunc(running.Files, func(r appspec.File) bool { return r.Target == f.Target && r.Content == f.Content && !r.Secret }):
 			cr.addNoteOnce(staysUnsealed, at...)
 		default:
 			m.files[i].Secret = true
-			if !cr.upgraded() && !fsm.FilesFit(m.files) {
+			if !cr.upgraded() && !appspec.FilesFit(m.files) {
 				m.files[i].Secret = false
 				cr.addNote(tooLargeToSeal(f), at...)
 			}
@@ -62,7 +62,7 @@ func (cr *converter) sealFiles(s types.ServiceConfig, m *serviceMounts) {
 	}
 }
 
-func tooLargeToSeal(f fsm.File) string {
+func tooLargeToSeal(f appspec.File) string {
 	return f.Target + " is stored unencrypted, because the service's files are too large to be sealed"
 }
 

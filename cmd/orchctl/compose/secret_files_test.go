@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestFilesWithVariablesAreSealed(t *testing.T) {
@@ -22,7 +22,7 @@ configs:
   plain: {content: text}
 `})
 	var p Project
-	for _, level := range []int{fsm.ComposeLevel, fsm.ComposeLevel - 1} {
+	for _, level := range []int{appspec.ComposeLevel, appspec.ComposeLevel - 1} {
 		p = convertFile(t, file, Cluster{Level: level})
 		if n := len(p.Specs[0].Files); n != 7 {
 			t.Fatalf("level %d: mounts = %s, want 7 files", level, describeBinds(p))
@@ -36,7 +36,7 @@ configs:
 	for i := range p.Specs[0].Files { // as the earlier release stored them
 		p.Specs[0].Files[i].Secret = false
 	}
-	again := convertFile(t, file, runningCluster(p, fsm.ComposeLevel-1))
+	again := convertFile(t, file, runningCluster(p, appspec.ComposeLevel-1))
 	if got, want := again.Specs[0].Files, p.Specs[0].Files; !slices.Equal(got, want) {
 		t.Errorf("files of an earlier service = %+v, want %+v", got, want)
 	}

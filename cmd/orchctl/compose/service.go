@@ -10,11 +10,12 @@ import (
 
 	"orch/agent/api/specfile"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // convertService converts one service and describes how it is exposed. If the service has errors,
 // ok is false.
-func (cr *converter) convertService(s types.ServiceConfig) (spec fsm.Spec, exposure string, ok bool) {
+func (cr *converter) convertService(s types.ServiceConfig) (spec appspec.Spec, exposure string, ok bool) {
 	before := len(cr.errs)
 	at := func(keys ...string) int { return cr.lines.lineOf(append([]string{"services", s.Name}, keys...)...) }
 	extension := cr.readExtension(s)
@@ -46,7 +47,7 @@ func (cr *converter) convertService(s types.ServiceConfig) (spec fsm.Spec, expos
 	spec.Source.Compose, spec.Source.DefaultBackup = true, cr.generatedVolumeBackup(spec)
 	if cmp.Or(cr.cluster.Level, fsm.NewestLevel) >= fsm.DeploymentLevel {
 		guessed := !cr.keepsEarlierDefaults(s.Name) && mappingValue(extension, "health") == nil
-		spec.Source.Marks = fsm.SpecMarks{Compose: true, GuessedCheck: guessed}
+		spec.Source.Marks = appspec.SpecMarks{Compose: true, GuessedCheck: guessed}
 	}
 
 	cr.markWorker(s, &spec)

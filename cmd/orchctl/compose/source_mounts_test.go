@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const sqliteHeader = "SQLite format 3\x00"
@@ -44,7 +44,7 @@ func TestDatabaseInARunningCopyIsRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = readBinds(t, service, withSources(localFiles{"py/db.sqlite3": sqliteHeader}), runningCluster(first, fsm.ComposeLevel))
+	_, err = readBinds(t, service, withSources(localFiles{"py/db.sqlite3": sqliteHeader}), runningCluster(first, appspec.ComposeLevel))
 	if err == nil || !strings.Contains(err.Error(), "db.sqlite3 is a database") {
 		t.Errorf("error = %v, want the database refused", err)
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // convertTmpfs converts the tmpfs mounts in both of their forms, and leaves /tmp to the image.
@@ -29,7 +29,7 @@ func (cr *converter) convertTmpfs(s types.ServiceConfig, d specDraft) {
 		}
 
 		options = cmp.Or(options, "rw") // Docker adds noexec, nosuid and nodev unless they are overridden
-		if fault, invalid := firstFault(fsm.Spec{Tmpfs: []string{"/a"}, TmpfsOptions: map[string]string{"/a": options}}); invalid {
+		if fault, invalid := firstFault(appspec.Spec{Tmpfs: []string{"/a"}, TmpfsOptions: map[string]string{"/a": options}}); invalid {
 			cr.addError("expected "+fault.Want+", got "+fault.Value, at...)
 			return
 		}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 var (
@@ -196,7 +196,7 @@ func parseHostRule(rule string) (hosts []string) {
 		}
 		for argument := range strings.SplitSeq(m[1], ",") {
 			host, err := strconv.Unquote(strings.TrimSpace(argument))
-			if err != nil || !fsm.ValidHost(host) || strings.HasPrefix(host, "*") {
+			if err != nil || !appspec.ValidHost(host) || strings.HasPrefix(host, "*") {
 				return nil
 			}
 			hosts = append(hosts, host)

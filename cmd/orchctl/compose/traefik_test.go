@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const traefikService = "  proxy: {image: 'traefik:3', volumes: ['/var/run/docker.sock:/var/run/docker.sock']}\n"
@@ -65,7 +65,7 @@ func TestRefusalShowsHostsForTraefikRules(t *testing.T) {
 			if err != nil || !p.Specs[0].Public() || !slices.Contains(p.Specs[0].Hosts, "a.test") {
 				t.Fatalf("with the advice: specs = %+v, error = %v, want a.test to be served", p.Specs, err)
 			}
-			if s := p.Specs[0]; s.ContainerPort != port || s.Health.Type != fsm.HealthTCP {
+			if s := p.Specs[0]; s.ContainerPort != port || s.Health.Type != appspec.HealthTCP {
 				t.Errorf("with the advice: port = %d, health = %+v, want a check of %d", s.ContainerPort, s.Health, port)
 			}
 		})
@@ -141,7 +141,7 @@ func FuzzParseHostRule(f *testing.F) {
 	f.Add("Host(`a.test`) && !Path(`/`)")
 	f.Fuzz(func(t *testing.T, rule string) {
 		for _, host := range parseHostRule(rule) {
-			if !fsm.ValidHost(host) || strings.ContainsAny(rule, "&!") {
+			if !appspec.ValidHost(host) || strings.ContainsAny(rule, "&!") {
 				t.Errorf("rule %q gives the host %q, want none", rule, host)
 			}
 		}

@@ -7,11 +7,12 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // startFirst is the rollout.order with which x-orch undoes convertUpdateOrder. Only the spec of a possible
 // worker keeps it, because it is the default of the others.
-const startFirst = fsm.StartFirst
+const startFirst = appspec.StartFirst
 
 const startFirstCost = "the old and the new container run together in each update"
 
@@ -20,14 +21,14 @@ func (cr *converter) convertUpdateOrder(s types.ServiceConfig, d specDraft) {
 	at := []string{"services", s.Name, "deploy", "update_config", "order"}
 	order := writtenUpdateOrder(s)
 	if !cr.upgraded() {
-		if order == fsm.StopFirst {
+		if order == appspec.StopFirst {
 			cr.addNote("ignored: "+applyAfterUpgrade, at...)
 		}
 		return
 	}
 
-	if order == fsm.StopFirst {
-		d.set(cr.lines.lineOf(at...), fsm.StopFirst, "rollout", "order")
+	if order == appspec.StopFirst {
+		d.set(cr.lines.lineOf(at...), appspec.StopFirst, "rollout", "order")
 		cr.explain("each container stops before its replacement starts, so a single container pauses in each update, "+
 			"and a broken version is down until it is rolled back", at...)
 		return
@@ -46,12 +47,12 @@ func (cr *converter) convertUpdateOrder(s types.ServiceConfig, d specDraft) {
 	}
 
 	if cr.stopsFirstForImage(s) {
-		d.set(cr.lines.lineOf("services", s.Name, "image"), fsm.StopFirst, "rollout", "order")
+		d.set(cr.lines.lineOf("services", s.Name, "image"), appspec.StopFirst, "rollout", "order")
 	}
 }
 
 // markWorker lets a service become a worker, unless its file asks for startFirst.
-func (cr *converter) markWorker(s types.ServiceConfig, spec *fsm.Spec) {
+func (cr *converter) markWorker(s types.ServiceConfig, spec *appspec.Spec) {
 	if !spec.MayBeWorker() || cmp.Or(cr.cluster.Level, fsm.NewestLevel) < fsm.ExplicitSettingsLevel {
 		return
 	}
@@ -82,7 +83,7 @@ func writtenUpdateOrder(s types.ServiceConfig) string {
 // between two containers with different data. A service that already runs such an image keeps its order.
 func (cr *converter) stopsFirstForImage(s types.ServiceConfig) bool {
 	running, _ := cr.runningSpec(s.Name)
-	keepsStartFirst := statefulImages.has(running.Image) && running.Rollout.Order != fsm.StopFirst
+	keepsStartFirst := statefulImages.has(running.Image) && running.Rollout.Order != appspec.StopFirst
 	return statefulImages.has(s.Image) && !keepsStartFirst
 }
 

@@ -4,25 +4,25 @@ import (
 	"strings"
 	"testing"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestNewStatefulServicesStopFirst(t *testing.T) {
 	running := func(image, order string) Cluster {
-		return runningCluster(Project{Specs: []fsm.Spec{{Name: "a", Image: image, Rollout: fsm.Rollout{Order: order}}}}, fsm.ComposeLevel)
+		return runningCluster(Project{Specs: []appspec.Spec{{Name: "a", Image: image, Rollout: appspec.Rollout{Order: order}}}}, appspec.ComposeLevel)
 	}
 	for _, c := range []struct {
 		service string
 		cluster Cluster
 		want    string
 	}{
-		{"image: 'redis:7'", Cluster{}, fsm.StopFirst},
-		{"image: 'redis:7', x-orch: {rollout: {steady: 1s}}", Cluster{Level: 17}, fsm.StopFirst},
-		{"image: 'redis:8'", running("redis:7", fsm.StopFirst), fsm.StopFirst},
-		{"image: 'redis:8'", running("shop:1", ""), fsm.StopFirst},
+		{"image: 'redis:7'", Cluster{}, appspec.StopFirst},
+		{"image: 'redis:7', x-orch: {rollout: {steady: 1s}}", Cluster{Level: 17}, appspec.StopFirst},
+		{"image: 'redis:8'", running("redis:7", appspec.StopFirst), appspec.StopFirst},
+		{"image: 'redis:8'", running("shop:1", ""), appspec.StopFirst},
 		{"image: 'redis:8'", running("redis:7", ""), ""},
 		{"image: 'redis:7', x-orch: {rollout: {order: start-first}}", Cluster{}, ""},
-		{"image: 'redis:7', x-orch: {rollout: {order: start-first}}", running("redis:7", fsm.StopFirst), ""},
+		{"image: 'redis:7', x-orch: {rollout: {order: start-first}}", running("redis:7", appspec.StopFirst), ""},
 		{"image: 'redis:7'", Cluster{Level: 10}, ""},
 		{"image: 'shop:1'", Cluster{}, ""},
 	} {
@@ -38,17 +38,18 @@ func TestWrittenUpdateOrder(t *testing.T) {
 		level         int
 		want, note    string
 	}{
-		{fsm.StopFirst, "image: shop", 0, fsm.StopFirst, "a single container pauses"},
-		{fsm.StopFirst, "image: shop, x-orch: {rollout: {steady: 1s}}", 0, fsm.StopFirst, "a single container pauses"},
-		{fsm.StopFirst, "image: shop, x-orch: {rollout: {order: start-first}}", 0, startFirst, ""},
-		{fsm.StopFirst, "image: shop, x-orch: {rollout: {order: start-first}}", 21, "", ""},
+		{appspec.StopFirst, "image: shop", 0, appspec.StopFirst, "a single container pauses"},
+		{appspec.StopFirst, "image: shop, x-orch: {rollout: {steady: 1s}}", 0, appspec.StopFirst,
+			"a single container pauses"},
+		{appspec.StopFirst, "image: shop, x-orch: {rollout: {order: start-first}}", 0, startFirst, ""},
+		{appspec.StopFirst, "image: shop, x-orch: {rollout: {order: start-first}}", 21, "", ""},
 		{startFirst, "image: shop, ports: ['80:8000']", 0, "", "run together"},
-		{fsm.StopFirst, "image: shop", 10, "", applyAfterUpgrade},
+		{appspec.StopFirst, "image: shop", 10, "", applyAfterUpgrade},
 		{startFirst, "image: redis, volumes: ['/srv/conf:/conf:ro']", 0, startFirst, "run together"},
 		{startFirst, "image: redis", 0, "", "run together"},
-		{startFirst, "image: shop, x-orch: {rollout: {order: stop-first}}", 0, fsm.StopFirst, ""},
+		{startFirst, "image: shop, x-orch: {rollout: {order: stop-first}}", 0, appspec.StopFirst, ""},
 		{startFirst, "image: shop, volumes: ['/srv/data:/data']", 0, startFirst, "unless a volume requires"},
-		{startFirst, "image: redis, volumes: ['/srv/data:/data']", 0, fsm.StopFirst, "could damage the data"},
+		{startFirst, "image: redis, volumes: ['/srv/data:/data']", 0, appspec.StopFirst, "could damage the data"},
 	} {
 		service := "a: {" + c.keys + ", deploy: {update_config: {order: " + c.written + "}}}"
 		p := mustConvertServices(t, Cluster{Level: c.level}, service)

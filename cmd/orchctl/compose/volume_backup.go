@@ -13,7 +13,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"go.yaml.in/yaml/v3"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // backupKeys are the keys of a volume's x-orch that are passed to the spec as they are.
@@ -123,7 +123,7 @@ func (cr *converter) convertBackups(s types.ServiceConfig, d specDraft) {
 		b.mounted = true
 
 		if b.service != "" && b.service != s.Name {
-			if b.keys["if_lost"] == fsm.IfLostRestore { // it belongs with the backup
+			if b.keys["if_lost"] == appspec.IfLostRestore { // it belongs with the backup
 				removeMappingKey(volume, "if_lost")
 			}
 			continue

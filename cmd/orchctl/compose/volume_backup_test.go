@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestVolumeBackupReachesItsServices(t *testing.T) {
@@ -24,15 +24,15 @@ volumes:
   data: {x-orch: {backup: {dump: [pg_dumpall]}}}
   shared: {x-orch: {backup: {service: search, verify: [check]}, if_lost: restore}}
 `}))
-	uploads := fsm.Volume{Name: "uploads", Target: "/u", Scope: fsm.ScopeCluster, IfLost: fsm.IfLostRestore,
-		RestoreAfter: fsm.Duration(2 * time.Minute), Backup: &fsm.Backup{Every: fsm.Duration(10 * time.Minute), Keep: "14"}}
-	for service, want := range map[string][]fsm.Volume{
+	uploads := appspec.Volume{Name: "uploads", Target: "/u", Scope: appspec.ScopeCluster, IfLost: appspec.IfLostRestore,
+		RestoreAfter: appspec.Duration(2 * time.Minute), Backup: &appspec.Backup{Every: appspec.Duration(10 * time.Minute), Keep: "14"}}
+	for service, want := range map[string][]appspec.Volume{
 		"app":    {uploads},
 		"worker": {uploads},
-		"db":     {{Name: "data", Target: "/d", Backup: &fsm.Backup{Dump: []string{"pg_dumpall"}}}},
+		"db":     {{Name: "data", Target: "/d", Backup: &appspec.Backup{Dump: []string{"pg_dumpall"}}}},
 		"report": {{Name: "data", Target: "/d", ReadOnly: true}},
 		"index":  {{Name: "shared", Target: "/s"}},
-		"search": {{Name: "shared", Target: "/s", IfLost: fsm.IfLostRestore, Backup: &fsm.Backup{Verify: []string{"check"}}}},
+		"search": {{Name: "shared", Target: "/s", IfLost: appspec.IfLostRestore, Backup: &appspec.Backup{Verify: []string{"check"}}}},
 	} {
 		if got := findSpec(t, p, service).Volumes; !reflect.DeepEqual(got, want) {
 			t.Errorf("volumes of %s = %+v, want %+v", service, got, want)

@@ -12,7 +12,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"go.yaml.in/yaml/v3"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // AnonymousVolume is a volume without a name, such as "- /var/lib/mysql", with a generated name. It
@@ -20,7 +20,7 @@ import (
 // on an empty volume.
 type AnonymousVolume struct {
 	Service string
-	Volume  fsm.Volume
+	Volume  appspec.Volume
 	At      string // file, line and key
 }
 
@@ -30,8 +30,8 @@ const AnonymousLost = "the volume has no name, so its data is lost when the cont
 
 // volumeKeys are the keys of x-orch in a top-level volume, and their values.
 var volumeKeys = map[string][]string{
-	"scope":   {fsm.ScopeCluster, fsm.ScopeReplica, fsm.ScopeNode},
-	"if_lost": {fsm.IfLostWait, fsm.IfLostBegin, fsm.IfLostRestore},
+	"scope":   {appspec.ScopeCluster, appspec.ScopeReplica, appspec.ScopeNode},
+	"if_lost": {appspec.IfLostWait, appspec.IfLostBegin, appspec.IfLostRestore},
 }
 
 // readVolumes reads the top-level volumes, and returns the names of those that belong to the
@@ -39,7 +39,7 @@ var volumeKeys = map[string][]string{
 // replace mounted directories.
 func (cr *converter) readVolumes() (owned []string) {
 	var shared []string
-	cr.volumes, cr.backups = map[string]fsm.Volume{}, map[string]*declaredBackup{}
+	cr.volumes, cr.backups = map[string]appspec.Volume{}, map[string]*declaredBackup{}
 	cr.readDefaultBackup()
 
 	for _, key := range slices.Sorted(maps.Keys(cr.project.Volumes)) {
@@ -52,7 +52,7 @@ func (cr *converter) readVolumes() (owned []string) {
 		}
 
 		options := cr.volumeOptions(key, declared.Extensions["x-orch"])
-		cr.volumes[key] = fsm.Volume{Name: name, Scope: options["scope"], IfLost: options["if_lost"]}
+		cr.volumes[key] = appspec.Volume{Name: name, Scope: options["scope"], IfLost: options["if_lost"]}
 		cr.declareVolumeBackup(key, name)
 	}
 
@@ -74,7 +74,7 @@ func (cr *converter) externalVolumes() (names []string) {
 // volumeName returns the name in the cluster for a Docker volume's name.
 func volumeName(name string) string {
 	plain := strings.Trim(strings.NewReplacer("_", "-", ".", "-").Replace(strings.ToLower(name)), "-")
-	if _, _, valid := fsm.ParseVolumeKey(plain); valid {
+	if _, _, valid := appspec.ParseVolumeKey(plain); valid {
 		return plain
 	}
 	return hashedVolumeName(name, name)
@@ -112,7 +112,7 @@ func (cr *converter) volumeOptions(volume string, extension any) map[string]stri
 		}
 	}
 
-	if scope, ifLost := options["scope"], options["if_lost"]; scope != "" && ifLost != "" && scope != fsm.ScopeReplica && (scope == fsm.ScopeNode) != (ifLost == fsm.IfLostBegin) {
+	if scope, ifLost := options["scope"], options["if_lost"]; scope != "" && ifLost != "" && scope != appspec.ScopeReplica && (scope == appspec.ScopeNode) != (ifLost == appspec.IfLostBegin) {
 		cr.addError(fmt.Sprintf("%q contradicts scope: %s; remove if_lost", ifLost, scope), "volumes", volume, "x-orch", "if_lost")
 		return nil
 	}
@@ -121,7 +121,7 @@ func (cr *converter) volumeOptions(volume string, extension any) map[string]stri
 }
 
 // namedVolume converts a service's mount of a top-level volume.
-func (cr *converter) namedVolume(s types.ServiceConfig, v types.ServiceVolumeConfig, at []string) fsm.Volume {
+func (cr *converter) namedVolume(s types.ServiceConfig, v types.ServiceVolumeConfig, at []string) appspec.Volume {
 	declared := cr.project.Volumes[v.Source]
 	hasOtherDriver := declared.Driver != "" && declared.Driver != "local"
 	if device := declared.DriverOpts["device"]; device != "" && strings.Contains(declared.DriverOpts["o"], "bind") {
@@ -145,7 +145,7 @@ func (cr *converter) namedVolume(s types.ServiceConfig, v types.ServiceVolumeCon
 	volume.Target = containerPath(v.Target)
 
 	running, _ := cr.runningSpec(s.Name)
-	i := slices.IndexFunc(running.Volumes, func(r fsm.Volume) bool { return r.Target == volume.Target })
+	i := slices.IndexFunc(running.Volumes, func(r appspec.Volume) bool { return r.Target == volume.Target })
 	runsWithoutOptions := i >= 0 && !running.Volumes[i].ReadOnly && !running.Volumes[i].NoCopy
 	ignoredSoFar := cr.keepsEarlierDefaults(s.Name) && runsWithoutOptions
 	switch {
@@ -162,7 +162,7 @@ func (cr *converter) namedVolume(s types.ServiceConfig, v types.ServiceVolumeCon
 
 // anonymousVolumes names the anonymous volumes of a service, and notes those that cannot be kept.
 // Docker gives each container its own, so they are only kept for a service with a single replica.
-func (cr *converter) anonymousVolumes(s types.ServiceConfig, spec fsm.Spec, extension *yaml.Node) {
+func (cr *converter) anonymousVolumes(s types.ServiceConfig, spec appspec.Spec, extension *yaml.Node) {
 	for i, v := range s.Volumes {
 		if v.Type != types.VolumeTypeVolume || v.Source != "" || mappingValue(extension, "volumes") != nil {
 			continue
@@ -173,7 +173,7 @@ func (cr *converter) anonymousVolumes(s types.ServiceConfig, spec fsm.Spec, exte
 			continue
 		}
 
-		volume := fsm.Volume{Name: AnonymousVolumeName(spec.Name, target), Target: target}
+		volume := appspec.Volume{Name: AnonymousVolumeName(spec.Name, target), Target: target}
 		kept := spec
 		kept.Volumes = append(slices.Clone(spec.Volumes), volume)
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestVolumeScopesAndOwners(t *testing.T) {
@@ -19,8 +19,8 @@ volumes:
   outside: {external: true}
 `}))
 	web := findSpec(t, p, "web")
-	want := []fsm.Volume{{Name: "my-cache", Target: "/a", Scope: fsm.ScopeNode}, {Name: "data", Target: "/b"},
-		{Name: "uploads", Target: "/c", IfLost: fsm.IfLostBegin}, {Name: "outside", Target: "/d"}}
+	want := []appspec.Volume{{Name: "my-cache", Target: "/a", Scope: appspec.ScopeNode}, {Name: "data", Target: "/b"},
+		{Name: "uploads", Target: "/c", IfLost: appspec.IfLostBegin}, {Name: "outside", Target: "/d"}}
 	if !slices.Equal(web.Volumes, want) || !web.Source.Compose {
 		t.Errorf("volumes = %v from %+v, want %v from a Compose file", web.Volumes, web.Source, want)
 	}

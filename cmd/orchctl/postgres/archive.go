@@ -13,6 +13,7 @@ import (
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/cli/await"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // firstBaseWait is long, because the first base backup copies all databases.
@@ -105,12 +106,12 @@ func (p *installation) turnArchiveOn(wait time.Duration) error {
 }
 
 // archiveSpec returns the spec of the service, or that of a new one.
-func (p *installation) archiveSpec(image string) (fsm.Spec, error) {
+func (p *installation) archiveSpec(image string) (appspec.Spec, error) {
 	if p.exists(archiveService) {
 		return p.specs[archiveService], nil
 	}
 	if other, exists := p.overview.Services[archiveService]; exists && other.Project != ownProject {
-		return fsm.Spec{}, foreignServiceError(archiveService)
+		return appspec.Spec{}, foreignServiceError(archiveService)
 	}
 	projects, err := request(p, (*api.Client).Projects)
 	if slices.ContainsFunc(projects, func(i api.ProjectInfo) bool { return i.Name == ownProject && i.Isolated }) {

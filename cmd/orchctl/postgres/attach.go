@@ -11,6 +11,7 @@ import (
 	"orch/cmd/orchctl/cli/await"
 	"orch/cmd/orchctl/cli/selection"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const (
@@ -69,9 +70,9 @@ func (o *createOptions) chooseServices(p *installation) (services []string, err 
 }
 
 func attachRequest(database string, d driver, imageURL string, services ...string) api.EnvRequest {
-	hint := fsm.DatabaseRestoreCommand(fsm.Attachment{Database: database}, fsm.RestoreTimePlaceholder)
+	hint := fsm.DatabaseRestoreCommand(appspec.Attachment{Database: database}, appspec.RestoreTimePlaceholder)
 	return api.EnvRequest{Services: services, Set: map[string]string{attachedVariable: d.url(imageURL)},
-		Attachment: fsm.Attachment{Database: database, Driver: string(d), RestoreHint: hint}}
+		Attachment: appspec.Attachment{Database: database, Driver: string(d), RestoreHint: hint}}
 }
 
 // updateAttached gives the services of a database its new URL, and returns those that have it. The old URL no

@@ -15,6 +15,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // fakeDatabases stands in for the program databases in the image. A password is the number of its version.
@@ -233,7 +234,7 @@ func TestPasswordSkipsWhatAScopedUserAttached(t *testing.T) {
 	v.Attachment.ScopedBy = "ci"
 	c.Commit(fsm.SetEnv{Request: "scoped", Services: []fsm.ServiceEnv{{Service: "web", Base: web.Number,
 		Values:      map[string]string{"DATABASE_URL": v.Value},
-		Attachments: map[string]fsm.Attachment{"DATABASE_URL": v.Attachment}}}})
+		Attachments: map[string]appspec.Attachment{"DATABASE_URL": v.Attachment}}}})
 	clitest.WantOutput(t, "env cp web worker --wait 0")
 	const confirm = "postgres create shop --project shop --attach --service web"
 	clitest.WantRejected(t, "postgres password shop", "worker does not get the new URL", confirm)

@@ -18,6 +18,7 @@ import (
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -111,7 +112,7 @@ func (c *postgresCluster) commands() string {
 	return strings.Join(c.ran, "\n") + "\n"
 }
 
-func (c *postgresCluster) spec(service string) fsm.Spec {
+func (c *postgresCluster) spec(service string) appspec.Spec {
 	s, _ := c.View().Service(service)
 	return s.Spec
 }
@@ -139,7 +140,7 @@ func TestPostgresRefuses(t *testing.T) {
 			clitest.ServeScopedUser(c.T, c.VolumeCluster, func(*api.Backend) {})
 		}},
 		{"another db", "start", "the service db exists, but this command did not create it",
-			func(c *postgresCluster) { c.Deploy("db", fsm.ScopeCluster) }},
+			func(c *postgresCluster) { c.Deploy("db", appspec.ScopeCluster) }},
 		{"a dead node", "start", "needs three nodes, but 2 are alive", func(c *postgresCluster) {
 			c.Mu.Lock()
 			defer c.Mu.Unlock()
@@ -160,7 +161,7 @@ func TestPostgresRefuses(t *testing.T) {
 		{"a taken alias", "create shop", "must be an alias of db, and of nothing else", func(c *postgresCluster) {
 			c.install("etcd", strings.Clone)
 			c.install("db", func(spec string) string { return strings.Replace(spec, "[orch-postgres]", "[]", 1) })
-			c.Deploy("orch-postgres", fsm.ScopeCluster)
+			c.Deploy("orch-postgres", appspec.ScopeCluster)
 		}},
 		{"the password of app", "password app", "is the secret APP_PASSWORD", nil},
 		{"drop without a terminal", "drop shop", "confirm that with --yes", nil},

@@ -15,6 +15,7 @@ import (
 	"orch/cmd/orchctl/app/service"
 	"orch/cmd/orchctl/cli"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // printURL prints the URL that the image has printed, in the form that the driver needs.
@@ -61,7 +62,7 @@ $ORCH_PROJECT does not count.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.name, o.project = args[0], c.ProjectFlag().String()
-			plain := strings.TrimPrefix(o.project, fsm.PreviewsPrefix)
+			plain := strings.TrimPrefix(o.project, appspec.PreviewsPrefix)
 			if o.project != "" && fsm.ValidateProject(plain, fsm.ProjectSettings{}) != nil {
 				return fmt.Errorf("--project %s: expected the name of a project", o.project)
 			}

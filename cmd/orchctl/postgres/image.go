@@ -18,6 +18,7 @@ import (
 	"orch/cmd/orchctl/apply/docker"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // imageFlag is the value of --image.
@@ -106,7 +107,8 @@ func (p *installation) checkImage() error {
 		return run.Run()
 	}
 
-	spec := fsm.Spec{Name: "orch-postgres-image-check", Image: p.image, Command: check, RunOnce: true, Private: true}
+	spec := appspec.Spec{Name: "orch-postgres-image-check", Image: p.image, Command: check, RunOnce: true,
+		Private: true}
 	fmt.Fprintf(p.progress, "Checking the image in the temporary service %s.\n", spec.Name)
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(p.ctx), p.Timeout)
@@ -116,7 +118,7 @@ func (p *installation) checkImage() error {
 		}
 	}()
 
-	return apply.Specs(p.ctx, *p.Session, p.client, []fsm.Spec{spec}, apply.Options{Wait: readyWait, Quiet: true})
+	return apply.Specs(p.ctx, *p.Session, p.client, []appspec.Spec{spec}, apply.Options{Wait: readyWait, Quiet: true})
 }
 
 // runsLocally reports whether the local Docker Engine has an image, and needs no emulator for it.

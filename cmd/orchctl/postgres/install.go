@@ -11,6 +11,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli/await"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const startedText = `The database is ready at db:5432.
@@ -99,7 +100,7 @@ func (p *installation) createServices(image imageFlag, names ...string) error {
 	passwords := map[string][]string{
 		dbService: {"PATRONI_SUPERUSER_PASSWORD", replicationPassword, "PATRONI_RESTAPI_PASSWORD", "APP_PASSWORD"}}
 
-	var specs []fsm.Spec
+	var specs []appspec.Spec
 	for _, name := range names {
 		if !p.exists(name) {
 			fmt.Fprintf(p.progress, "Creating the service %s.\n", name)

@@ -17,7 +17,7 @@ import (
 	"orch/cmd/orchctl/apply"
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/cli/await"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The names are those of the cluster, whatever the current directory or $ORCH_PROJECT says.
@@ -64,9 +64,9 @@ type installation struct {
 	progress io.Writer
 
 	overview api.Overview
-	specs    map[string]fsm.Spec // of those of its three services that exist
-	primary  int                 // the number of the container, once findPrimary has run
-	image    string              // the image for new and updated services, once it is chosen
+	specs    map[string]appspec.Spec // of those of its three services that exist
+	primary  int                     // the number of the container, once findPrimary has run
+	image    string                  // the image for new and updated services, once it is chosen
 }
 
 // need is what a command cannot work without. Each includes those before it.
@@ -138,7 +138,7 @@ func (p *installation) findServices() (err error) {
 			"ask an admin to run '%s'", p.overview.User, p.cmd.CommandPath())
 	}
 
-	p.specs = map[string]fsm.Spec{}
+	p.specs = map[string]appspec.Spec{}
 	for _, name := range []string{dbService, etcdService, archiveService} {
 		settings, exists := p.overview.Services[name]
 		isRemovedOrForeign := settings.Removing || settings.Project != ownProject
@@ -146,7 +146,7 @@ func (p *installation) findServices() (err error) {
 			continue
 		}
 
-		spec, err := request(p, func(c *api.Client, ctx context.Context) (fsm.Spec, error) {
+		spec, err := request(p, func(c *api.Client, ctx context.Context) (appspec.Spec, error) {
 			return c.Spec(ctx, name, 0)
 		})
 		if err != nil {
@@ -223,7 +223,7 @@ func (p *installation) retry(problem string, limit time.Duration, attempt func()
 		case err == nil || errors.Is(err, api.ErrForbidden):
 			return err
 		case time.Now().After(deadline):
-			return fmt.Errorf("%s after %s: %w", problem, fsm.FormatDuration(limit), err)
+			return fmt.Errorf("%s after %s: %w", problem, appspec.FormatDuration(limit), err)
 		case await.Sleep(p.ctx, retryInterval) != nil:
 			return fmt.Errorf("%s: %w", problem, err)
 		case errors.Is(err, api.ErrUnreachable):
@@ -234,7 +234,7 @@ func (p *installation) retry(problem string, limit time.Duration, attempt func()
 
 // apply applies specs, and reads the services again. It does not wait for a stopped service, which changes when it
 // starts.
-func (p *installation) apply(wait time.Duration, specs ...fsm.Spec) error {
+func (p *installation) apply(wait time.Duration, specs ...appspec.Spec) error {
 	if p.overview.Services[specs[0].Name].Stopped {
 		wait = 0
 	}
@@ -252,7 +252,7 @@ func (p *installation) progressSession() *cli.Session {
 }
 
 // applyQuietly is apply for a change whose plan would mean little to the user.
-func (p *installation) applyQuietly(wait time.Duration, specs ...fsm.Spec) error {
+func (p *installation) applyQuietly(wait time.Duration, specs ...appspec.Spec) error {
 	defer func(progress io.Writer) { p.progress = progress }(p.progress)
 	p.progress = io.Discard
 	return p.apply(wait, specs...)

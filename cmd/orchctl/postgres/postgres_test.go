@@ -13,7 +13,7 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/api/specfile"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestParseTime(t *testing.T) {
@@ -66,10 +66,11 @@ func TestCertificateServesBothServices(t *testing.T) {
 func TestUpdateCompletesAnEarlierSpec(t *testing.T) {
 	old := builtInSpec(dbService, "db:1")
 	old.ShmSize, old.Aliases, old.Volumes = "", []string{"mine"}, old.Volumes[:1]
-	old.Resources.MemoryMiB, old.Volumes[0].Backup.Every = 640, fsm.Duration(time.Hour)
+	old.Resources.MemoryMiB, old.Volumes[0].Backup.Every = 640, appspec.Duration(time.Hour)
 	want := builtInSpec(dbService, "db:1")
 	want.Aliases, want.Resources.MemoryMiB = []string{"mine", dbAlias}, 640
-	want.Volumes[0].Backup.Every, want.Volumes[1].Backup.Every = fsm.Duration(time.Hour), fsm.Duration(time.Hour)
+	want.Volumes[0].Backup.Every, want.Volumes[1].Backup.Every = appspec.Duration(time.Hour),
+		appspec.Duration(time.Hour)
 	if got := updateDBSpec(old); !reflect.DeepEqual(got, want) {
 		t.Errorf("spec = %+v, want %+v", got, want)
 	}

@@ -17,7 +17,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/data/volume"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func (c *commands) backupCommand() *cobra.Command {
@@ -38,14 +38,14 @@ func (c *commands) backupCommand() *cobra.Command {
 					return errors.New("the volume postgres-databases has no backup in the spec of db; add one")
 				}
 
-				unchanged := all.Backup.Every == fsm.Duration(every)
-				all.Backup.Every = fsm.Duration(every)
+				unchanged := all.Backup.Every == appspec.Duration(every)
+				all.Backup.Every = appspec.Duration(every)
 				if err := p.applyQuietly(0, p.specs[dbService]); err != nil {
 					return err
 				}
 
 				return c.PrintState(unchanged, map[string]any{"every": all.Backup.Every},
-					"All databases are dumped every %s.", fsm.FormatDuration(every))
+					"All databases are dumped every %s.", appspec.FormatDuration(every))
 			})
 		},
 	}

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"orch/agent/api/specfile"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 //go:embed image specs acts.yaml
@@ -33,7 +33,7 @@ const (
 const replicationPassword = "PATRONI_REPLICATION_PASSWORD"
 
 // builtInSpec returns a file of specs/ with an image.
-func builtInSpec(name, image string) fsm.Spec {
+func builtInSpec(name, image string) appspec.Spec {
 	content, err := files.ReadFile("specs/" + name + ".yaml")
 	specs, parseErr := specfile.Parse(name, fmt.Appendf(content, "\nimage: placeholder\n"))
 	if err = cmp.Or(err, parseErr); err != nil {
@@ -44,7 +44,7 @@ func builtInSpec(name, image string) fsm.Spec {
 }
 
 // newSpec returns the spec of db or etcd with the certificate, and with a new value for each password.
-func newSpec(name, image string, certificate map[string]string, passwords ...string) fsm.Spec {
+func newSpec(name, image string, certificate map[string]string, passwords ...string) appspec.Spec {
 	spec := builtInSpec(name, image)
 	spec.SecretEnv = maps.Clone(certificate)
 	for _, variable := range passwords {
@@ -82,7 +82,7 @@ func newCertificate() (map[string]string, error) {
 }
 
 // updateDBSpec adds what an earlier db.yaml lacked. It keeps the rest, including the secrets, which are encrypted.
-func updateDBSpec(spec fsm.Spec) fsm.Spec {
+func updateDBSpec(spec appspec.Spec) appspec.Spec {
 	current := builtInSpec(dbService, spec.Image)
 	spec.ShmSize = cmp.Or(spec.ShmSize, current.ShmSize)
 	if !slices.Contains(spec.Aliases, dbAlias) {
@@ -102,8 +102,10 @@ func updateDBSpec(spec fsm.Spec) fsm.Spec {
 
 // replaceHint sets the restore_hint of db if it is one of old, and reports whether it was. A hint that the user has
 // put on another volume stands for all dumps.
-func replaceHint(db fsm.Spec, hint string, old ...string) bool {
-	isUsers := func(v fsm.Volume) bool { return v.Name != allDumps && v.Backup != nil && v.Backup.RestoreHint != "" }
+func replaceHint(db appspec.Spec, hint string, old ...string) bool {
+	isUsers := func(v appspec.Volume) bool {
+		return v.Name != allDumps && v.Backup != nil && v.Backup.RestoreHint != ""
+	}
 	all, _ := db.Volume(allDumps)
 	if all.Backup == nil || !slices.Contains(old, all.Backup.RestoreHint) {
 		return false
@@ -119,10 +121,10 @@ func replaceHint(db fsm.Spec, hint string, old ...string) bool {
 // actsSpec returns acts.yaml with the database. Its volume only holds uploads in progress, so each node has its own.
 // The volume is renamed so that the cluster remembers where the SQLite data is. Only the readiness check depends on
 // the database, so that a failover replaces no container.
-func actsSpec(file []byte, url string) (fsm.Spec, error) {
+func actsSpec(file []byte, url string) (appspec.Spec, error) {
 	specs, err := specfile.Parse("acts.yaml", file)
 	if err != nil {
-		return fsm.Spec{}, err
+		return appspec.Spec{}, err
 	}
 	spec := specs[0]
 	env := map[string]string{"ACTS_PHOTOS": "database"}
@@ -130,9 +132,9 @@ func actsSpec(file []byte, url string) (fsm.Spec, error) {
 	spec.Env, spec.SecretEnv = env, map[string]string{"ACTS_DATABASE": url}
 	for i, v := range spec.Volumes {
 		if v.Name == "acts" {
-			spec.Volumes[i].Name, spec.Volumes[i].Scope = "acts-uploads", fsm.ScopeNode
+			spec.Volumes[i].Name, spec.Volumes[i].Scope = "acts-uploads", appspec.ScopeNode
 		}
 	}
-	spec.Health.Path, spec.Ready = "/api/v1/_live", &fsm.Probe{Path: "/api/v1/_ready"}
+	spec.Health.Path, spec.Ready = "/api/v1/_live", &appspec.Probe{Path: "/api/v1/_ready"}
 	return specfile.Normalize(spec), nil
 }

@@ -9,6 +9,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/api/specfile"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const restartWeb = `{"action":"restart","service":"web"}`
@@ -54,8 +55,8 @@ func TestActionsRunOnlyWhenConfirmed(t *testing.T) {
 
 func TestPreviewsExplainOrRefuse(t *testing.T) {
 	withCluster(t, fsm.RoleAdmin, func(t *testing.T, c *testCluster) {
-		c.commit(fsm.PutService{Spec: specfile.Normalize(fsm.Spec{Name: "db", Image: "db:1", Scale: fsm.Scale{Min: 1, Max: 1},
-			Volumes: []fsm.Volume{{Name: "data", Target: "/data", Scope: fsm.ScopeCluster}}})})
+		c.commit(fsm.PutService{Spec: specfile.Normalize(appspec.Spec{Name: "db", Image: "db:1", Scale: appspec.Scale{Min: 1, Max: 1},
+			Volumes: []appspec.Volume{{Name: "data", Target: "/data", Scope: appspec.ScopeCluster}}})})
 		c.commit(fsm.Place{Service: "db", Number: 1, Node: "n2", Port: 8000})
 		c.watch(time.Second)
 		for request, want := range map[string]string{

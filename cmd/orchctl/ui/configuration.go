@@ -13,7 +13,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // nameOnlyKeys are the maps of a spec whose values may be secret, also where they are not sealed.
@@ -39,7 +39,7 @@ func readConfiguration(ctx context.Context, s state, r *http.Request) ([]setting
 
 // listSettings returns the limits of a spec and the keys that differ from their defaults, without secrets
 // and internal keys.
-func listSettings(spec fsm.Spec) (settings []setting, err error) {
+func listSettings(spec appspec.Spec) (settings []setting, err error) {
 	spec, _ = spec.MapSecrets(func(_, _, _ string) (string, error) { return cli.HiddenCredential, nil }) // copies Files
 	for i := range spec.Files {
 		spec.Files[i].Content, spec.Files[i].Encoding = cli.HiddenCredential, ""
@@ -53,7 +53,8 @@ func listSettings(spec fsm.Spec) (settings []setting, err error) {
 	}
 
 	var root, defaults yaml.Node
-	if err := errors.Join(root.Encode(spec), defaults.Encode(fsm.Spec{Name: spec.Name}.WithDefaults())); err != nil {
+	if err := errors.Join(root.Encode(spec),
+		defaults.Encode(appspec.Spec{Name: spec.Name}.WithDefaults())); err != nil {
 		return nil, errorf("internal", "cannot show the spec of %s: %v", spec.Name, err)
 	}
 
@@ -85,7 +86,7 @@ func listSettings(spec fsm.Spec) (settings []setting, err error) {
 }
 
 // formatBundles returns the paths of the uploaded directories, without their digests.
-func formatBundles(bundles []fsm.Bundle) (lines []string) {
+func formatBundles(bundles []appspec.Bundle) (lines []string) {
 	for _, b := range bundles {
 		line := "target: " + cli.HideCredentials(b.Target)
 		if b.Writable {
@@ -129,7 +130,7 @@ func formatLines(n *yaml.Node) (lines []string) {
 			words = append(words, item.Value)
 		}
 		lines = []string{cli.HideCredentialsInCommand(words)}
-	case n.Tag == "!!int" && n.Value == strconv.Itoa(fsm.Unlimited):
+	case n.Tag == "!!int" && n.Value == strconv.Itoa(appspec.Unlimited):
 		lines = []string{"unlimited"}
 	default:
 		lines = []string{cli.HideCredentials(n.Value)}

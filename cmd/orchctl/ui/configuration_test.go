@@ -7,6 +7,7 @@ import (
 
 	"orch/agent/api/specfile"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const specWithSecrets = `name: web
@@ -59,11 +60,11 @@ resources = memory_mib: unlimited | cpus: 1 | pids: 256
 }
 
 func TestConfigurationOmitsInternalKeys(t *testing.T) {
-	got, err := listSettings(fsm.Spec{
+	got, err := listSettings(appspec.Spec{
 		Name: "shop-web", Image: "web:3", Project: "shop", Hostname: "web",
 		ImageTmp:  true,
-		Separated: fsm.Separated{Services: map[string]string{"web": "shop-web"}},
-		Bundles:   []fsm.Bundle{{Target: "/site", Digest: "sha256:12"}, {Target: "/cache", Writable: true}},
+		Separated: appspec.Separated{Services: map[string]string{"web": "shop-web"}},
+		Bundles:   []appspec.Bundle{{Target: "/site", Digest: "sha256:12"}, {Target: "/cache", Writable: true}},
 	})
 	want := []setting{
 		{"image", []string{"web:3"}},

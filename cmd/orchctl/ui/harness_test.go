@@ -19,6 +19,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/api/specfile"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // pipeListener accepts in-memory connections, so that tests run in virtual time.
@@ -120,9 +121,9 @@ func startCluster(t testing.TB, role fsm.Role) *testCluster {
 }
 
 func (c *testCluster) apply(name string, version int) {
-	c.commit(fsm.PutService{Spec: specfile.Normalize(fsm.Spec{Name: name, Image: fmt.Sprint("web:", version), Hosts: []string{name + ".test"},
-		Env: map[string]string{"PASSWORD": fmt.Sprint("s3cret", version)}, Scale: fsm.Scale{Min: 1, Max: 10},
-		Jobs: map[string]fsm.Job{"report": {Schedule: "0 3 * * *", Command: []string{"true"}}}})})
+	c.commit(fsm.PutService{Spec: specfile.Normalize(appspec.Spec{Name: name, Image: fmt.Sprint("web:", version), Hosts: []string{name + ".test"},
+		Env: map[string]string{"PASSWORD": fmt.Sprint("s3cret", version)}, Scale: appspec.Scale{Min: 1, Max: 10},
+		Jobs: map[string]appspec.Job{"report": {Schedule: "0 3 * * *", Command: []string{"true"}}}})})
 }
 
 func (c *testCluster) commit(command fsm.Command) {
@@ -206,7 +207,7 @@ func (n *testNode) CatchUp(context.Context) error                         { retu
 func (n *testNode) LeaderView(context.Context) (*fsm.State, error)        { return n.View(), nil }
 func (n *testNode) Propose(_ context.Context, c fsm.Command) (any, error) { return nil, n.tryCommit(c) }
 
-func (n *testNode) Image(context.Context, fsm.Spec, string) (api.ResolvedImage, error) {
+func (n *testNode) Image(context.Context, appspec.Spec, string) (api.ResolvedImage, error) {
 	return api.ResolvedImage{}, nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // drainDeadline is the default of 'orchctl drain', so that the command in the preview does the same.
@@ -69,11 +70,11 @@ func (p *preview) describeDrainedVolume(v api.VolumeInfo) {
 	case !v.Recorded && len(v.Users) == 0:
 	case len(v.SharedWith) > 0:
 		p.effect("Volume %s needs no copy to a node that shares its directory. Its service may pause while the container moves.", v.Name)
-	case v.Recorded && v.Scope == fsm.ScopeReplica:
+	case v.Recorded && v.Scope == appspec.ScopeReplica:
 		p.warn("Volume %s moves to another node, and its replica pauses. If no node can take it, the replica stops until the undrain.", v.Name)
 	case v.Recorded:
 		p.warn("Volume %s moves to another node. The services that use it pause while the last changes are copied.", v.Name)
-	case v.Scope == fsm.ScopeNode:
+	case v.Scope == appspec.ScopeNode:
 		p.effect("The data of volume %s stay on %s. Containers use the directory of their new node.", v.Name, v.Node)
 	default:
 		p.warn("The data of volume %s cannot move. Its containers stay on %s, or with 'if_lost: begin' start elsewhere without them.", v.Name, v.Node)

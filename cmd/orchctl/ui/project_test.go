@@ -11,6 +11,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/api/specfile"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const rollBackShop = `{"action":"project-rollback","project":"shop","deployment":1}`
@@ -19,7 +20,7 @@ const rollBackShop = `{"action":"project-rollback","project":"shop","deployment"
 func (c *testCluster) deployShop(versions ...int) {
 	for _, version := range versions {
 		secret := fmt.Sprint("s3cret", version)
-		c.commit(fsm.PutService{Spec: specfile.Normalize(fsm.Spec{Name: "cart", Project: "shop", Private: true,
+		c.commit(fsm.PutService{Spec: specfile.Normalize(appspec.Spec{Name: "cart", Project: "shop", Private: true,
 			Image: fmt.Sprint("cart:", version), Env: map[string]string{"KEY": secret},
 			Command: []string{"serve", "--password", secret}})})
 	}
@@ -127,7 +128,7 @@ func TestTrafficIsSummedByTime(t *testing.T) {
 func TestRequestsCountWhereTheyEnterAProject(t *testing.T) {
 	services := []api.ServiceStatus{
 		{Name: "routed"},
-		{Name: "published", Inside: true, Ports: []fsm.PublishedPort{{Public: 9000}}},
+		{Name: "published", Inside: true, Ports: []appspec.PublishedPort{{Public: 9000}}},
 		{Name: "private", Inside: true},
 	}
 	for i, want := range services {

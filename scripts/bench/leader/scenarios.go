@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // scenario is a cluster state that gives the leader a lot of work.
@@ -32,7 +33,7 @@ func scenarios() []scenario {
 
 const (
 	firstPort = 8000
-	maxRows   = fsm.MaxPort - firstPort + 1
+	maxRows   = appspec.MaxPort - firstPort + 1
 	// maxRowsPerService is the maximum number of rows of one service.
 	maxRowsPerService = 500
 )
@@ -53,7 +54,7 @@ func newState(nodes, rows, perService int) *fsm.State {
 	for from := 0; from < rows; from += perService {
 		n := min(perService, rows-from)
 		name := fmt.Sprintf("s%04d", from/perService)
-		spec := fsm.Spec{Name: name, Image: name + ":1", Hosts: []string{name + ".example.com"}, Scale: fsm.Scale{Min: n, Max: n}}.WithDefaults()
+		spec := appspec.Spec{Name: name, Image: name + ":1", Hosts: []string{name + ".example.com"}, Scale: appspec.Scale{Min: n, Max: n}}.WithDefaults()
 		sv := fsm.Service{
 			Name: name, Spec: spec, Index: 1, Added: now - hour, Inside: from/perService + 1,
 			Revisions: []fsm.Revision{{Number: 1, Build: 1, Spec: spec, At: now - hour, Outcome: fsm.Good, Ended: now - hour}},

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/testcluster"
 )
 
@@ -121,7 +122,7 @@ func (h history) removeService() error {
 
 func (h history) deployProject() error {
 	_, state, err := h.state()
-	if err != nil || state.AtLevel() < fsm.ComposeLevel {
+	if err != nil || state.AtLevel() < appspec.ComposeLevel {
 		return err
 	}
 

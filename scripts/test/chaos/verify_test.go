@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/test/chaos/observed"
 )
 
@@ -74,7 +75,7 @@ func passingFinalState(t *testing.T, id string) FinalState {
 		{Name: ledgerName, Inside: 2, Revisions: []fsm.Revision{{Number: 6, Build: 1, Why: "b-1"}, {Number: 7, Build: 1, Why: "a-2"}}},
 	}
 	sv := &s.Services[0]
-	sv.Spec.Scale, sv.Decision.Desired = fsm.Scale{Min: 1, Max: 9, RequestsPerContainer: 800, Window: fsm.Duration(time.Minute)}, 3
+	sv.Spec.Scale, sv.Decision.Desired = appspec.Scale{Min: 1, Max: 9, RequestsPerContainer: 800, Window: appspec.Duration(time.Minute)}, 3
 	sv.Revisions[0].Spec = sv.Spec
 	for at := range int64(20) { // the cluster has its own clock
 		sv.Buckets = append(sv.Buckets, fsm.Bucket{Second: 400 + at, Count: 100})

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Shop is a cluster with the nodes n1 and n2, a repository, and the project shop.
@@ -15,22 +16,22 @@ type Shop struct {
 }
 
 // Spec returns a service of project shop. Each volume gets a target, and by default scope: cluster.
-func Spec(name, image string, volumes ...fsm.Volume) fsm.Spec {
+func Spec(name, image string, volumes ...appspec.Volume) appspec.Spec {
 	for i := range volumes {
 		volumes[i].Target = "/" + volumes[i].Name
 		if volumes[i].Scope == "" {
-			volumes[i].Scope = fsm.ScopeCluster
+			volumes[i].Scope = appspec.ScopeCluster
 		}
 	}
-	return fsm.Spec{Name: name, Image: image, Project: "shop", Private: true, Volumes: volumes}.WithDefaults()
+	return appspec.Spec{Name: name, Image: image, Project: "shop", Private: true, Volumes: volumes}.WithDefaults()
 }
 
 // New returns a shop whose deployment 1 has rolled out the specs. Without any, those are web, and db with
 // the volume data, which has a backup.
-func New(t *testing.T, specs ...fsm.Spec) Shop {
+func New(t *testing.T, specs ...appspec.Spec) Shop {
 	t.Helper()
 	if len(specs) == 0 {
-		specs = append(specs, Spec("db", "db:1", fsm.Volume{Name: "data", Backup: &fsm.Backup{}}),
+		specs = append(specs, Spec("db", "db:1", appspec.Volume{Name: "data", Backup: &appspec.Backup{}}),
 			Spec("web", "web:1"))
 	}
 

@@ -20,6 +20,7 @@ import (
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/cli/connection"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // grantOptions are the flags of grant.
@@ -76,7 +77,7 @@ func (a Commands) grant(cmd *cobra.Command, name string, o grantOptions) error {
 	}
 
 	for _, project := range o.previewsOf {
-		o.projects = append(o.projects, fsm.PreviewsPrefix+project)
+		o.projects = append(o.projects, appspec.PreviewsPrefix+project)
 	}
 
 	out, scope := cmp.Or(o.out, name+".bundle"), fsm.NewUserScope(o.projects...)

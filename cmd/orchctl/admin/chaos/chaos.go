@@ -19,7 +19,7 @@ import (
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/cli/await"
 	"orch/cmd/orchctl/cli/selection"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Commands creates the commands of this package.
@@ -116,9 +116,9 @@ func (c *chaosOptions) parseArgs(args []string) error {
 
 	switch {
 	case c.pause < time.Millisecond || c.pause > api.MaxPause*time.Millisecond:
-		return fmt.Errorf("--pause %s: must be between 1ms and %s", fsm.FormatDuration(c.pause), fsm.FormatDuration(time.Duration(api.MaxPause)*time.Millisecond))
+		return fmt.Errorf("--pause %s: must be between 1ms and %s", appspec.FormatDuration(c.pause), appspec.FormatDuration(time.Duration(api.MaxPause)*time.Millisecond))
 	case c.within < time.Second || c.within > time.Hour:
-		return fmt.Errorf("--within %s: must be between 1s and 1h", fsm.FormatDuration(c.within))
+		return fmt.Errorf("--within %s: must be between 1s and 1h", appspec.FormatDuration(c.within))
 	case c.rate < 0 || c.rate > maxProbeRate:
 		return fmt.Errorf("--rate %d: must be between 0 and %d", c.rate, maxProbeRate)
 	}
@@ -196,7 +196,7 @@ func describeFault(t api.ChaosTarget, pause time.Duration) string {
 	case api.ContainerCrashed:
 		return fmt.Sprintf("crash: container %s/%d on %s is killed", t.Service, t.Number, t.Node)
 	}
-	return fmt.Sprintf("pause: container %s/%d on %s is frozen for %s", t.Service, t.Number, t.Node, fsm.FormatDuration(pause))
+	return fmt.Sprintf("pause: container %s/%d on %s is frozen for %s", t.Service, t.Number, t.Node, appspec.FormatDuration(pause))
 }
 
 // chaosResult is the measured impact of a fault. Times are in seconds since the fault, and are
@@ -263,7 +263,8 @@ func injectFault(ctx context.Context, c *api.Client, opts chaosOptions, o api.Ch
 	unexpected := probes.summarize(&result, w)
 	switch {
 	case w.healthy.IsZero():
-		result.Broken = fmt.Sprintf("not recovered within %s: see 'orchctl status'", fsm.FormatDuration(opts.within))
+		result.Broken = fmt.Sprintf("not recovered within %s: see 'orchctl status'",
+			appspec.FormatDuration(opts.within))
 	case unexpected > 0:
 		result.Broken = cli.Plural(unexpected, "request") + " failed outside the faulted node or container"
 	}

@@ -16,6 +16,7 @@ import (
 	"orch/cmd/orchctl/admin/node"
 	"orch/cmd/orchctl/cli"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Status returns 'orchctl status'.
@@ -132,7 +133,7 @@ func statusTable(w io.Writer, s api.Status, wide bool) {
 	for _, p := range s.Pending {
 		in := "-" // not scheduled for a specific time
 		if p.DueInMS > 0 {
-			in = fsm.FormatDuration(time.Duration((p.DueInMS+999)/1000) * time.Second)
+			in = appspec.FormatDuration(time.Duration((p.DueInMS+999)/1000) * time.Second)
 		}
 		cli.Fprintf(w, "%s\t%s\t%s\n", p.What, in, cli.OneLine(p.Reason))
 	}

@@ -10,6 +10,7 @@ import (
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // status --check prints one line per problem and sets the exit code.
@@ -33,7 +34,7 @@ func TestStatusCheck(t *testing.T) {
 	wantExitCode(0, "healthy: 1 node, 0 services")
 	clitest.WantOutput(t, "status", "The cluster is healthy", "NOTE restarted: it was stuck", "NOTE slow disk: a write")
 	for _, c := range []fsm.Command{
-		fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "a"}.WithDefaults()},
+		fsm.PutService{Spec: appspec.Spec{Name: "acts", Image: "a"}.WithDefaults()},
 		fsm.Decide{Service: "acts", Seen: 3, Decision: fsm.Decision{Desired: 2}},
 	} {
 		if _, err := l.ProposeHere(t.Context(), c); err != nil {
@@ -77,7 +78,7 @@ func TestStatusShowsQuorumAndRollouts(t *testing.T) {
 			t.Errorf("%v, no %q in\n%s", err, want, out)
 		}
 	}
-	propose(fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "a"}.WithDefaults()})
+	propose(fsm.PutService{Spec: appspec.Spec{Name: "acts", Image: "a"}.WithDefaults()})
 	wantStatus("updating")
 	propose(fsm.EndRollout{Service: "acts", Revision: 1, Outcome: fsm.Failed, Reason: "exit code 3"})
 	wantStatus("acts has failed")
@@ -85,7 +86,7 @@ func TestStatusShowsQuorumAndRollouts(t *testing.T) {
 	if out, _ := clitest.Run(t, "status"); strings.Contains(out, "acts: ") {
 		t.Errorf("a good revision is mentioned:\n%s", out)
 	}
-	propose(fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "b"}.WithDefaults(), Base: 1})
+	propose(fsm.PutService{Spec: appspec.Spec{Name: "acts", Image: "b"}.WithDefaults(), Base: 1})
 	propose(fsm.RollBack{Service: "acts", Left: 2, To: 1, Failed: true, Reason: "it never got healthy"})
 	wantStatus("revision 2 failed and was rolled back: it never got healthy")
 }

@@ -15,20 +15,20 @@ import (
 
 	"orch/agent/api/specfile"
 	"orch/agent/runner/engine"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // actsSpec returns the spec of acts for a loopback cluster, with its internal routes and debug
 // headers enabled.
-func (d *devCluster) actsSpec() (fsm.Spec, error) {
+func (d *devCluster) actsSpec() (appspec.Spec, error) {
 	content, err := os.ReadFile(d.spec)
 	if err != nil {
-		return fsm.Spec{}, err
+		return appspec.Spec{}, err
 	}
 
 	specs, err := specfile.Parse(d.spec, content)
 	if err != nil {
-		return fsm.Spec{}, err
+		return appspec.Spec{}, err
 	}
 
 	s := specs[0]

@@ -9,7 +9,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli/await"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const defaultDrainDeadline = 10 * time.Minute
@@ -34,7 +34,7 @@ One that no other node can take is stopped, keeps its volume, and starts again a
 		ValidArgsFunction: a.CompleteNode,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if deadline < time.Millisecond {
-				return fmt.Errorf("--deadline %s: expected a duration of at least 1ms, such as 10m", fsm.FormatDuration(deadline))
+				return fmt.Errorf("--deadline %s: expected a duration of at least 1ms, such as 10m", appspec.FormatDuration(deadline))
 			}
 
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
@@ -62,7 +62,7 @@ One that no other node can take is stopped, keeps its volume, and starts again a
 				notes := drainNotes(ctx, c, args[0], result)
 				return a.PrintResult(result,
 					"node %s is draining: its containers move one at a time; any left after %s move at once; add --wait to learn when it is empty, cancel with 'orchctl node undrain %s'%s",
-					args[0], fsm.FormatDuration(deadline), args[0], notes)
+					args[0], appspec.FormatDuration(deadline), args[0], notes)
 			})
 		},
 	}

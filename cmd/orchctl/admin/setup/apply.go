@@ -14,7 +14,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli/ssh"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 //go:embed install.sh
@@ -242,7 +242,7 @@ func (r *runner) waitUntilHealthy(ctx context.Context, m *machine, version strin
 			r.progress(m, "healthy, runs orch "+ssh.Printable(m.runningVersion()))
 			return nil
 		case time.Now().After(deadline):
-			return fmt.Errorf("%s: not healthy after %s: %w", m.target, fsm.FormatDuration(r.cfg.Wait), err)
+			return fmt.Errorf("%s: not healthy after %s: %w", m.target, appspec.FormatDuration(r.cfg.Wait), err)
 		case attempt == 0:
 			r.progress(m, "waiting until it is healthy")
 		}

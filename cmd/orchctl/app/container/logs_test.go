@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"orch/cmd/orchctl/root/clitest"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestLogsOfUnknownContainerFail(t *testing.T) {
 	c := clitest.NewVolumeCluster(t)
-	c.Deploy("db", fsm.ScopeCluster, "data")
+	c.Deploy("db", appspec.ScopeCluster, "data")
 	c.Start("db", 1, "n2")
 	clitest.WantOutput(t, "logs db --number 1", "db/1")
 	clitest.WantRejected(t, "logs db --number 7", "no container 7", "orchctl ps db")

@@ -6,6 +6,7 @@ import (
 
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // ps SERVICE lists only that service's containers, and rejects an unknown service.
@@ -13,7 +14,7 @@ func TestPSOfOneService(t *testing.T) {
 	l := clitest.ServeFakeLeader(t)
 	for i, name := range []string{"acts", "web"} {
 		for _, c := range []fsm.Command{
-			fsm.PutService{Spec: fsm.Spec{Name: name, Image: "a", Routes: []string{"/" + name}}.WithDefaults()},
+			fsm.PutService{Spec: appspec.Spec{Name: name, Image: "a", Routes: []string{"/" + name}}.WithDefaults()},
 			fsm.Place{Service: name, Number: 1, Node: "n1", Port: 8000 + i},
 		} {
 			if _, err := l.ProposeHere(t.Context(), c); err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestWaitAndHistoryShowResponses(t *testing.T) {
@@ -39,7 +40,7 @@ func TestWaitAndHistoryShowResponses(t *testing.T) {
 			}
 		}
 	}
-	clitest.WriteTestFile(t, "three.yaml", "name: acts\nimage: acts:3\nrollout: {max_errors: 5%, order: "+fsm.StopFirst+"}\n")
+	clitest.WriteTestFile(t, "three.yaml", "name: acts\nimage: acts:3\nrollout: {max_errors: 5%, order: "+appspec.StopFirst+"}\n")
 	if out := clitest.MustRun(t, "apply", "-f", "three.yaml", "--dry-run"); !strings.Contains(out, "rollout.max_errors cannot be checked") {
 		t.Errorf("the plan of a stop-first update lacks a note:\n%s", out)
 	}

@@ -16,6 +16,7 @@ import (
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/cli/await"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // dataRollbackWait is the default of --wait for a rollback with data.
@@ -128,7 +129,7 @@ func (r *projectRollback) confirmAndCommit() (p api.ProjectRollbackPlan, err err
 
 	if err := r.waitUntilStored(p.Checkpoint); errors.Is(err, await.ErrTimedOut) {
 		return p, fmt.Errorf("nothing was done, because checkpoint %s was not stored within --wait %s: "+
-			"see 'orchctl backup status'", p.Checkpoint.Name, fsm.FormatDuration(r.wait))
+			"see 'orchctl backup status'", p.Checkpoint.Name, appspec.FormatDuration(r.wait))
 	} else if cli.IsInterrupted(r.cmd.Context()) {
 		return p, errors.New("interrupted; the rollback has not begun, and nothing was done")
 	} else if err != nil {

@@ -12,6 +12,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -26,8 +27,8 @@ type deployedShop struct{ *clitest.VolumeCluster }
 
 func serveDeployedShop(t *testing.T) deployedShop {
 	c := deployedShop{clitest.NewVolumeCluster(t)}
-	db := fsm.Spec{Name: "db", Image: "db:1", Project: "shop", Private: true, Volumes: []fsm.Volume{
-		{Name: "db-data", Target: "/data", Scope: fsm.ScopeCluster, Backup: &fsm.Backup{}}}}.WithDefaults()
+	db := appspec.Spec{Name: "db", Image: "db:1", Project: "shop", Private: true, Volumes: []appspec.Volume{
+		{Name: "db-data", Target: "/data", Scope: appspec.ScopeCluster, Backup: &appspec.Backup{}}}}.WithDefaults()
 	c.Commit(fsm.SetBackupRepository{Repository: fsm.BackupRepository{ID: "r1", Location: "/r", Password: "sealed"}},
 		fsm.PutService{Spec: db})
 	c.Start("db", 1, "n2")
@@ -38,7 +39,7 @@ func serveDeployedShop(t *testing.T) deployedShop {
 		Why: "a reason that is too long for the table", Checkpoint: c.View().Applied}
 	c.copyVolume()
 	db.Image = "db:2"
-	web := fsm.Spec{Name: "web", Image: "web:1", Project: "shop", Private: true}.WithDefaults()
+	web := appspec.Spec{Name: "web", Image: "web:1", Project: "shop", Private: true}.WithDefaults()
 	c.Commit(fsm.PutService{Spec: db, Deployment: second, By: "alice"}, fsm.PutService{Spec: web, Deployment: second})
 	c.endRollouts(fsm.Good, "db", "web")
 	return c

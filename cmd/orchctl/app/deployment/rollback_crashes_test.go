@@ -7,6 +7,7 @@ import (
 
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestRollbackReportsAnUnchangedServiceThatCrashes(t *testing.T) {
@@ -21,8 +22,8 @@ func TestRollbackReportsAnUnchangedServiceThatCrashes(t *testing.T) {
 
 func TestRollbackReportsAFailureFromBeforeItsWait(t *testing.T) {
 	c := serveDeployedShop(t)
-	web := fsm.Spec{Name: "web", Image: "web:bad", Project: "shop", Private: true}.WithDefaults()
-	added := fsm.Spec{Name: "added", Image: "added:1", Project: "shop", Private: true}.WithDefaults()
+	web := appspec.Spec{Name: "web", Image: "web:bad", Project: "shop", Private: true}.WithDefaults()
+	added := appspec.Spec{Name: "added", Image: "added:1", Project: "shop", Private: true}.WithDefaults()
 	c.Commit(fsm.StopService{Service: "db", Stopped: true}, fsm.PutService{Spec: web}, fsm.PutService{Spec: added})
 	clitest.InterceptRequests(t, func(_ http.ResponseWriter, r *http.Request) bool {
 		latest := c.history().Latest()

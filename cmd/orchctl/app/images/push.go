@@ -18,6 +18,7 @@ import (
 	"orch/cmd/orchctl/cli/await"
 	"orch/cmd/orchctl/cli/selection"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Push returns 'orchctl push'.
@@ -141,7 +142,7 @@ func (a Commands) waitForImage(ctx context.Context, c *api.Client, key string, l
 				return 0, errors.New("the wait was interrupted; the image is pushed, and the nodes go on copying it")
 			}
 			return 0, fmt.Errorf("the image did not reach every node within --wait %s; transfers continue in the background (see 'orchctl images'): %s",
-				fsm.FormatDuration(limit), strings.Join(missing, "; "))
+				appspec.FormatDuration(limit), strings.Join(missing, "; "))
 		}
 	}
 }

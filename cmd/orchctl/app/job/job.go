@@ -17,6 +17,7 @@ import (
 	"orch/cmd/orchctl/cli/await"
 	"orch/cmd/orchctl/cli/selection"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Commands creates the commands of this package.
@@ -88,7 +89,7 @@ func runDuration(run api.JobRunInfo) string {
 	case d < 10*time.Second:
 		return d.Round(100 * time.Millisecond).String()
 	}
-	return fsm.FormatDuration(d.Round(time.Second))
+	return appspec.FormatDuration(d.Round(time.Second))
 }
 
 // describeRun returns the state of a run, such as "failed on n2: exit code 1".

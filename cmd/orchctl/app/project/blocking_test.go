@@ -10,6 +10,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestErrorsNameThePreviewThatHasAName(t *testing.T) {
@@ -36,7 +37,7 @@ func TestProjectRemovalNamesWhatItChanges(t *testing.T) {
 		t.Run(output, func(t *testing.T) {
 			l := clitest.WithStaging(t)
 			clitest.MustRun(t, "project", "create", "wiki")
-			mail := fsm.Spec{Name: "mail", Image: "mail:1", Private: true, SharedWith: []string{"previews:staging"}}
+			mail := appspec.Spec{Name: "mail", Image: "mail:1", Private: true, SharedWith: []string{"previews:staging"}}
 			commands := []fsm.Command{fsm.PutService{Spec: mail.WithDefaults()}}
 			mail.Name, mail.Project = "relay", "blog"
 			commands = append(commands, fsm.PutService{Spec: mail.WithDefaults()})

@@ -17,6 +17,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // previewFlags are the settings for previews that 'project create' and 'project set' take.
@@ -35,13 +36,13 @@ func (f *previewFlags) register(cmd *cobra.Command) {
 	flags.BoolVar(&f.SharedDatabase, "preview-shared-database", false, "Let previews have the project's URL of a database outside the preview")
 	flags.IntVar(&f.Max, "max-previews", 0, fmt.Sprintf("Maximum number of previews (0 for the default, %d)", fsm.DefaultMaxPreviews))
 	flags.DurationVar((*time.Duration)(&f.SleepAfter), "sleep-after", 0,
-		fmt.Sprintf("Stop a preview that is not used for this long (0 for the default, %s)", fsm.FormatDuration(fsm.DefaultSleepAfter)))
+		fmt.Sprintf("Stop a preview that is not used for this long (0 for the default, %s)", appspec.FormatDuration(fsm.DefaultSleepAfter)))
 }
 
 // readPreviewSettings returns the settings of the flags. It reads the password, if they name a user.
 func (a Commands) readPreviewSettings(cmd *cobra.Command, f previewFlags) (fsm.PreviewSettings, error) {
 	s := f.PreviewSettings
-	s.Domain = fsm.NormalHost(strings.TrimSpace(s.Domain))
+	s.Domain = appspec.NormalHost(strings.TrimSpace(s.Domain))
 	s.Allow = []string{}
 	s.BasicAuth = map[string]string{}
 
@@ -92,7 +93,7 @@ func printPreviewSettings(w io.Writer, list []api.ProjectInfo) {
 		}
 
 		parts := []string{"domain " + cmp.Or(s.Domain, "not set"), fmt.Sprintf("at most %d", cmp.Or(s.Max, fsm.DefaultMaxPreviews)),
-			"sleep after " + fsm.FormatDuration(s.IdleLimit())}
+			"sleep after " + appspec.FormatDuration(s.IdleLimit())}
 		if auth := slices.Concat(s.Allow, slices.Sorted(maps.Keys(s.BasicAuth))); len(auth) > 0 {
 			parts = append(parts, "only for "+strings.Join(auth, ", "))
 		}

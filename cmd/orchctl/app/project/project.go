@@ -19,6 +19,7 @@ import (
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/cli/selection"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Commands creates the commands of this package.
@@ -128,7 +129,7 @@ func (a Commands) readSettings(cmd *cobra.Command, f projectFlags) (s fsm.Projec
 	}
 
 	for _, host := range f.hosts {
-		s.Hosts = append(s.Hosts, fsm.NormalHost(strings.TrimSpace(host)))
+		s.Hosts = append(s.Hosts, appspec.NormalHost(strings.TrimSpace(host)))
 	}
 
 	for _, text := range f.ports {
@@ -288,7 +289,7 @@ func removalEffects(ctx context.Context, c *api.Client, name string) (text strin
 		return "", nil, err
 	}
 
-	isDropped := func(entry string) bool { return strings.TrimPrefix(entry, fsm.PreviewsPrefix) == name }
+	isDropped := func(entry string) bool { return strings.TrimPrefix(entry, appspec.PreviewsPrefix) == name }
 	for _, p := range append(projects, api.ProjectInfo{Services: unowned}) {
 		if p.Name == name && p.PreviewOf != "" {
 			return "", nil, errIsPreview(p)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/google/jsonschema-go/jsonschema"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The patterns use only the syntax that Go and JavaScript share.
@@ -20,23 +20,23 @@ const (
 // choices are the keys with a fixed set of values.
 var choices = map[string][]string{
 	"depends_on": {
-		fsm.ConditionStarted, fsm.ConditionStarted + fsm.OptionalSuffix,
-		fsm.ConditionHealthy, fsm.ConditionHealthy + fsm.OptionalSuffix,
-		fsm.ConditionCompleted, fsm.ConditionCompleted + fsm.OptionalSuffix,
+		appspec.ConditionStarted, appspec.ConditionStarted + appspec.OptionalSuffix,
+		appspec.ConditionHealthy, appspec.ConditionHealthy + appspec.OptionalSuffix,
+		appspec.ConditionCompleted, appspec.ConditionCompleted + appspec.OptionalSuffix,
 	},
-	"files.encoding":  {fsm.Base64},
-	"health.fallback": {fsm.HealthHTTP, fsm.HealthGRPC, fsm.HealthTCP, fsm.HealthNone},
-	"health.type":     {fsm.HealthHTTP, fsm.HealthGRPC, fsm.HealthTCP, fsm.HealthCommand, fsm.HealthImage, fsm.HealthNone},
-	"protocol":        {fsm.HTTP, fsm.HTTP2, fsm.TCP},
-	"pull":            {fsm.PullMissing, fsm.PullAlways, fsm.PullNever},
-	"rollout.order":   {fsm.StopFirst, fsm.StartFirst},
-	"scale.count":     {fsm.AllRequests},
+	"files.encoding":  {appspec.Base64},
+	"health.fallback": {appspec.HealthHTTP, appspec.HealthGRPC, appspec.HealthTCP, appspec.HealthNone},
+	"health.type":     {appspec.HealthHTTP, appspec.HealthGRPC, appspec.HealthTCP, appspec.HealthCommand, appspec.HealthImage, appspec.HealthNone},
+	"protocol":        {appspec.HTTP, appspec.HTTP2, appspec.TCP},
+	"pull":            {appspec.PullMissing, appspec.PullAlways, appspec.PullNever},
+	"rollout.order":   {appspec.StopFirst, appspec.StartFirst},
+	"scale.count":     {appspec.AllRequests},
 	"turn":            {"leased", "exact"},
 
-	"volumes.backup.checkpoint": {fsm.CheckpointAuto, fsm.CheckpointRequired, fsm.CheckpointOff},
-	"volumes.backup.quiesce":    {fsm.QuiescePause, fsm.QuiesceStop},
-	"volumes.if_lost":           {fsm.IfLostWait, fsm.IfLostBegin, fsm.IfLostRestore},
-	"volumes.scope":             {fsm.ScopeCluster, fsm.ScopeReplica, fsm.ScopeNode},
+	"volumes.backup.checkpoint": {appspec.CheckpointAuto, appspec.CheckpointRequired, appspec.CheckpointOff},
+	"volumes.backup.quiesce":    {appspec.QuiescePause, appspec.QuiesceStop},
+	"volumes.if_lost":           {appspec.IfLostWait, appspec.IfLostBegin, appspec.IfLostRestore},
+	"volumes.scope":             {appspec.ScopeCluster, appspec.ScopeReplica, appspec.ScopeNode},
 }
 
 // scalarSchema returns the schema of a value that is neither a list nor a mapping. Each may be quoted.
@@ -49,7 +49,7 @@ func scalarSchema(t reflect.Type, path string) *jsonschema.Schema {
 		return typeOrString("integer", limitPattern+"|"+sizePattern, "an integer, a size such as 16MiB, or unlimited")
 	case path == "resources.cpus":
 		return typeOrString("number", limitPattern, "a number or unlimited")
-	case t == reflect.TypeFor[fsm.Duration]():
+	case t == reflect.TypeFor[appspec.Duration]():
 		s := typeOrString("integer", durationPattern, "a duration such as 2m, 30s or 750ms")
 		s.AnyOf = []*jsonschema.Schema{{Types: []string{"string", "null"}}, {Enum: []any{0}}} // only 0 needs no unit
 		return s

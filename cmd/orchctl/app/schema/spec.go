@@ -7,7 +7,7 @@ import (
 
 	"github.com/google/jsonschema-go/jsonschema"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // draft07 is the version of JSON Schema that editors support best.
@@ -32,11 +32,11 @@ func specSchema() (*jsonschema.Schema, error) {
 
 // serviceSchema returns the keys of a service, all optional. defaultLabel introduces a key's default.
 func serviceSchema(defaultLabel string) (*jsonschema.Schema, error) {
-	s, err := jsonschema.For[fsm.Spec](nil)
+	s, err := jsonschema.For[appspec.Spec](nil)
 	if err != nil {
 		return nil, err
 	}
-	adaptToYAML(s, reflect.TypeFor[fsm.Spec](), "")
+	adaptToYAML(s, reflect.TypeFor[appspec.Spec](), "")
 	addShortForms(s.Properties)
 	rows, err := loadDescriptions()
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 	"orch/cmd/orchctl/cli/connection"
 	"orch/cmd/orchctl/cli/selection"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Describe returns 'orchctl describe'.
@@ -95,15 +96,15 @@ func (a invocation) readDescription(ctx context.Context, c *api.Client, user *co
 }
 
 // envSetNames returns the variables that 'env set' has given a service, without values.
-func envSetNames(ctx context.Context, c *api.Client, service string) (map[string]fsm.SetVariable, error) {
+func envSetNames(ctx context.Context, c *api.Client, service string) (map[string]appspec.SetVariable, error) {
 	list, err := c.Env(ctx)
 	if err != nil {
 		return nil, err
 	}
-	names := map[string]fsm.SetVariable{}
+	names := map[string]appspec.SetVariable{}
 	for _, v := range list {
 		if v.Service == service {
-			names[v.Name] = fsm.SetVariable{}
+			names[v.Name] = appspec.SetVariable{}
 		}
 	}
 	return names, nil

@@ -8,7 +8,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // otherKeys is the entry of Service.Config with the names of the keys whose values are not shown.
@@ -25,7 +25,7 @@ var shownKeys = []string{
 
 // describedConfig returns the settings that people look for first, by their keys in a spec. Under otherKeys, it names
 // every further key that does not have its default.
-func describedConfig(s fsm.Spec) map[string][]string {
+func describedConfig(s appspec.Spec) map[string][]string {
 	others := otherKeysOf(s)
 	s.Env, s.SecretEnv = maps.Clone(s.Env), maps.Clone(s.SecretEnv)
 	for name := range s.EnvSet { // the file's value is not in force
@@ -55,7 +55,7 @@ func describedConfig(s fsm.Spec) map[string][]string {
 	add("before", cli.HideCredentialsInCommand(s.Before))
 
 	check := s.Health.Command
-	if s.HealthType() == fsm.HealthHTTP {
+	if s.HealthType() == appspec.HealthHTTP {
 		check = []string{s.Health.Path}
 	}
 	add("health", cli.HideCredentialsInCommand(append([]string{s.HealthType()}, check...)))
@@ -99,7 +99,7 @@ func describedConfig(s fsm.Spec) map[string][]string {
 }
 
 // accessRules returns who may reach a service. Of basic_auth, it has only the names of the users.
-func accessRules(s fsm.Spec) map[string][]string {
+func accessRules(s appspec.Spec) map[string][]string {
 	rules := map[string][]string{
 		"allow":          s.Allow,
 		"deny.addresses": s.Deny.Addresses,
@@ -109,7 +109,7 @@ func accessRules(s fsm.Spec) map[string][]string {
 	}
 
 	if limit := s.RateLimit; limit != nil {
-		rules["rate_limit"] = []string{fmt.Sprintf("%d requests per %s", limit.Requests, fsm.FormatDuration(limit.Period()))}
+		rules["rate_limit"] = []string{fmt.Sprintf("%d requests per %s", limit.Requests, appspec.FormatDuration(limit.Period()))}
 	}
 	if s.Private {
 		rules["private"] = []string{"true"}
@@ -119,9 +119,9 @@ func accessRules(s fsm.Spec) map[string][]string {
 }
 
 // otherKeysOf returns the keys that differ from their defaults and are not in shownKeys, sorted.
-func otherKeysOf(s fsm.Spec) (keys []string) {
+func otherKeysOf(s appspec.Spec) (keys []string) {
 	// Some defaults follow from keys that are shown.
-	defaults := fsm.Spec{Private: s.Private, Volumes: s.Volumes, Health: fsm.Health{Command: s.Health.Command}}
+	defaults := appspec.Spec{Private: s.Private, Volumes: s.Volumes, Health: appspec.Health{Command: s.Health.Command}}
 	for _, change := range api.Diff(defaults.WithDefaults(), s) {
 		key, _, _ := strings.Cut(change.Key, ".")
 		isShownInPart := slices.ContainsFunc(shownKeys, func(shown string) bool { return strings.HasPrefix(shown, key+".") })

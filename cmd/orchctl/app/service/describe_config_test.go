@@ -7,17 +7,17 @@ import (
 	"testing"
 	"time"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestAccessRulesAreShownWithoutPasswords(t *testing.T) {
-	spec := fsm.Spec{
+	spec := appspec.Spec{
 		Allow:      []string{"10.0.0.0/8"},
-		Deny:       fsm.DenyRules{Addresses: []string{"10.0.0.7"}, Agents: []string{"ExampleBot"}},
+		Deny:       appspec.DenyRules{Addresses: []string{"10.0.0.7"}, Agents: []string{"ExampleBot"}},
 		BasicAuth:  map[string]string{"bob": "hunter2", "ann": "hunter2"},
-		RateLimit:  &fsm.RateLimit{Requests: 600, Per: fsm.Duration(time.Minute)},
+		RateLimit:  &appspec.RateLimit{Requests: 600, Per: appspec.Duration(time.Minute)},
 		SharedWith: []string{"blog"},
-		Rollout:    fsm.Rollout{MaxErrors: "5%", Parallel: 2},
+		Rollout:    appspec.Rollout{MaxErrors: "5%", Parallel: 2},
 		Headers:    map[string]string{"X-Token": "hunter2"},
 		SecretArgs: map[string]string{"token": "hunter2"},
 	}
@@ -40,7 +40,7 @@ func TestAccessRulesAreShownWithoutPasswords(t *testing.T) {
 }
 
 func TestDefaultsAreNotListedAsOtherKeys(t *testing.T) {
-	if others := describedConfig(fsm.Spec{Name: "web", Image: "web:1"}.WithDefaults())[otherKeys]; others != nil {
+	if others := describedConfig(appspec.Spec{Name: "web", Image: "web:1"}.WithDefaults())[otherKeys]; others != nil {
 		t.Errorf("other keys = %q, want none", others)
 	}
 }
@@ -51,7 +51,7 @@ func TestEveryKeyThatIsSetShows(t *testing.T) {
 		"Name": true, "Project": true, "Image": true, "Hosts": true, "Routes": true, "Scale.Min": true, "Scale.Max": true,
 	}
 	notKeys := map[string]bool{"Source": true, "DefaultsLevel": true}
-	spec := fsm.Spec{}.WithDefaults()
+	spec := appspec.Spec{}.WithDefaults()
 	plain := fmt.Sprint(describedConfig(spec))
 
 	var checkFields func(prefix string, v reflect.Value)

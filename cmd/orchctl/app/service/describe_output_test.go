@@ -8,6 +8,7 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestOOMKillIsShownAfterManyLaterEvents(t *testing.T) {
@@ -21,10 +22,10 @@ func TestOOMKillIsShownAfterManyLaterEvents(t *testing.T) {
 }
 
 func TestConfigHasTheAlertsThatAreSet(t *testing.T) {
-	for rules, want := range map[fsm.AlertRules]string{
+	for rules, want := range map[appspec.AlertRules]string{
 		{}: "", {P95: "2s"}: "p95=2s", {Errors: "5%", Memory: "off"}: "errors=5% memory=off",
 	} {
-		if got := strings.Join(describedConfig(fsm.Spec{Alert: rules})["alert"], " "); got != want {
+		if got := strings.Join(describedConfig(appspec.Spec{Alert: rules})["alert"], " "); got != want {
 			t.Errorf("alert of %+v = %q, want %q", rules, got, want)
 		}
 	}
@@ -32,7 +33,7 @@ func TestConfigHasTheAlertsThatAreSet(t *testing.T) {
 
 func TestConfigHasMaxInFlightIfItIsSet(t *testing.T) {
 	for limit, want := range map[int]string{0: "", 8: "8"} {
-		if got := strings.Join(describedConfig(fsm.Spec{MaxInFlight: limit})["max_in_flight"], " "); got != want {
+		if got := strings.Join(describedConfig(appspec.Spec{MaxInFlight: limit})["max_in_flight"], " "); got != want {
 			t.Errorf("max_in_flight = %q, want %q", got, want)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestWholeProjectFollowsDependencies(t *testing.T) {
@@ -33,7 +34,7 @@ func TestWholeProjectFollowsDependencies(t *testing.T) {
 
 func TestStopAndStartWaitForContainers(t *testing.T) {
 	c := clitest.NewVolumeCluster(t)
-	c.Deploy("db", fsm.ScopeCluster, "data")
+	c.Deploy("db", appspec.ScopeCluster, "data")
 	c.Start("db", 1, "n2")
 	clitest.WantRejected(t, "stop other", "no such service")
 	clitest.WantRejected(t, "stop db --wait -1s", "--wait -1s")

@@ -19,7 +19,7 @@ import (
 	"orch/agent/api/stats"
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/cli/selection"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Commands creates the commands of this package.
@@ -70,7 +70,7 @@ worst hour if it began more than two days ago.`,
 
 	return selection.Bind(cmd, a.Session, selection.Rule{Args: 1}, func(a invocation, args []string) error {
 		if q.Window < time.Second || q.Window > stats.FineRange || q.Window%time.Second != 0 {
-			return fmt.Errorf("invalid --window %s: expected whole seconds from 1s to %s", fsm.FormatDuration(q.Window), fsm.FormatDuration(stats.FineRange))
+			return fmt.Errorf("invalid --window %s: expected whole seconds from 1s to %s", appspec.FormatDuration(q.Window), appspec.FormatDuration(stats.FineRange))
 		}
 
 		if len(args) > 0 {
@@ -175,7 +175,7 @@ func (a invocation) printStats(s api.Stats, q api.StatsQuery) error {
 			}
 		}
 
-		cli.Fprintf(w, "\nrequests of the %s before %s\n", fsm.FormatDuration(q.Window), s.At.Local().Format(time.TimeOnly))
+		cli.Fprintf(w, "\nrequests of the %s before %s\n", appspec.FormatDuration(q.Window), s.At.Local().Format(time.TimeOnly))
 		for _, m := range s.Missing {
 			cli.Fprintf(w, "%s is not included: %s\n", m.Node, m.Reason)
 		}

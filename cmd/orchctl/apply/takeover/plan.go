@@ -14,6 +14,7 @@ import (
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // largeLayer is the size from which a writable layer may hold data, and not only caches and PID files.
@@ -22,7 +23,7 @@ const largeLayer = 10 * units.MB
 // Service is a service of the Compose file.
 type Service struct {
 	compose.Origin
-	Spec fsm.Spec
+	Spec appspec.Spec
 	// HasBuild is set if the file can build its image, and IsBuilt if the take-over does.
 	HasBuild, IsBuilt bool
 	// SourceTargets are the mounts that are left out, because the image has their source code.
@@ -351,7 +352,7 @@ func (p *Plan) checkRestartable(f facts, c container) {
 }
 
 // changedVariables returns only names, because the values may be secret.
-func changedVariables(c container, image dockerImage, spec fsm.Spec) (names []string) {
+func changedVariables(c container, image dockerImage, spec appspec.Spec) (names []string) {
 	before, after := variablesOf(c.Config.Env), variablesOf(image.Config.Env)
 	maps.Copy(after, spec.Environment())
 	all := maps.Clone(before)

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // hostnameSearch is a search of one mount of an old container for the host name that the container would lose.
@@ -75,10 +75,10 @@ func (p *Plan) refuseHostnameChange(f facts, s Service, c container, m mount, fo
 }
 
 // keptMounts returns the mounts that an old container can write to, and whose files its replacement gets.
-func (p *Plan) keptMounts(spec fsm.Spec, c container) (kept []mount) {
+func (p *Plan) keptMounts(spec appspec.Spec, c container) (kept []mount) {
 	for _, m := range c.Mounts {
-		isCopied := slices.ContainsFunc(spec.Bundles, func(b fsm.Bundle) bool { return b.Target == m.Destination })
-		staysOnHost := slices.ContainsFunc(spec.Mounts, func(h fsm.Mount) bool { return h.Target == m.Destination })
+		isCopied := slices.ContainsFunc(spec.Bundles, func(b appspec.Bundle) bool { return b.Target == m.Destination })
+		staysOnHost := slices.ContainsFunc(spec.Mounts, func(h appspec.Mount) bool { return h.Target == m.Destination })
 		isKept := p.importsPath(m.Source) || isCopied || staysOnHost
 		if m.RW && m.Source != "" && isKept {
 			kept = append(kept, m)
@@ -90,7 +90,7 @@ func (p *Plan) keptMounts(spec fsm.Spec, c container) (kept []mount) {
 // newHostname returns the host name of a service's first container in the cluster.
 func newHostname(s Service) string {
 	spec := s.Spec
-	spec.DefaultsLevel = fsm.ComposeLevel // the cluster sets it when it creates the service
+	spec.DefaultsLevel = appspec.ComposeLevel // the cluster sets it when it creates the service
 	return spec.HostnameOf(1)
 }
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // shopWithFiles returns a move of the shop, whose db has Docker's default host name and these files in its volume.
@@ -23,7 +23,7 @@ func TestPlanKeepsDataUnderOldHostname(t *testing.T) {
 	rename := func(from, to string) func(*facts) {
 		return func(f *facts) { f.old[0].Config.Hostname, f.Services[0].Spec.Hostname = from, to }
 	}
-	bind := func(spec fsm.Spec) func(*facts) {
+	bind := func(spec appspec.Spec) func(*facts) {
 		return func(f *facts) {
 			f.old[0].Mounts[0].Type = bindMount
 			s := &f.Services[0].Spec
@@ -53,14 +53,16 @@ func TestPlanKeepsDataUnderOldHostname(t *testing.T) {
 		{"first label stays", "rabbit@mq", rename("mq.example.com", "mq"), "", "changes from mq.example.com to mq"},
 		{"numbered name stays", "rabbit@db-1", rename("db-1", ""), "", ""},
 		{"read-only mount", store, func(f *facts) { f.old[0].Mounts[0].RW = false }, "", ""},
-		{"directory that is left out", store, bind(fsm.Spec{}), "", "is left out"},
+		{"directory that is left out", store, bind(appspec.Spec{}), "", "is left out"},
 		{"replicas without such files", "base/1", addReplica, "", ""},
 
 		{"volume", store, unchanged, line, ""},
 		{"stopped container", store, func(f *facts) { stopWith(noRestart)(&f.old[0]) }, line, ""},
 		{"imported directory", store, bind(shop().Services[0].Spec), line, ""},
-		{"path of the node", store, bind(fsm.Spec{Mounts: []fsm.Mount{{Target: "/data"}}}), line, "is not copied"},
-		{"copied directory", store, bind(fsm.Spec{Bundles: []fsm.Bundle{{Target: "/data"}}}), line, "becomes a copy"},
+		{"path of the node", store, bind(appspec.Spec{Mounts: []appspec.Mount{{Target: "/data"}}}), line,
+			"is not copied"},
+		{"copied directory", store, bind(appspec.Spec{Bundles: []appspec.Bundle{{Target: "/data"}}}), line,
+			"becomes a copy"},
 		{"edited file", "rabbit@mq", rename("mq", "broker"), `hostname: "mq"`, ""},
 		{"first label changes", "rabbit@mq", rename("mq.example.com", "db"), `hostname: "mq.example.com"`, ""},
 		{"domainname", "rabbit@mq.example.com", withDomain, `hostname: "mq.example.com"`, ""},

@@ -11,6 +11,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 var dbVolume = mount{Type: volumeMount, Name: "shop_db", Source: "/v/db", Destination: "/data", RW: true}
@@ -35,8 +36,8 @@ func shop() facts {
 		project: "shop", composeProject: "shop",
 		File: File{Services: []Service{
 			{Origin: compose.Origin{Name: "db", Restart: "on-failure:3"},
-				Spec: fsm.Spec{Image: "db", Volumes: []fsm.Volume{{Name: "db", Target: "/data"}}}},
-			{Origin: compose.Origin{Name: "web", DependsOn: []string{"db"}}, Spec: fsm.Spec{Image: "web"}},
+				Spec: appspec.Spec{Image: "db", Volumes: []appspec.Volume{{Name: "db", Target: "/data"}}}},
+			{Origin: compose.Origin{Name: "web", DependsOn: []string{"db"}}, Spec: appspec.Spec{Image: "web"}},
 		}},
 		old:    []container{running("shop", "db", dbVolume), running("shop", "web")},
 		images: map[string]dockerImage{"sha256:1": {ID: "sha256:1"}, "sha256:2": {ID: "sha256:2"}},
@@ -97,7 +98,7 @@ func TestPlanRefusesOrWarns(t *testing.T) {
 		{"nothing unusual", func(*facts) {}, "", ""},
 		{"volume inside another", func(f *facts) { f.old[0].Mounts = []mount{dbVolume, extra} }, "at /data/sub", ""},
 		{"empty volume", func(f *facts) { f.old[1].Mounts, f.sizes = []mount{extra}, nil }, "", "is empty"},
-		{"scope node", func(f *facts) { f.Services[0].Spec.Volumes[0].Scope = fsm.ScopeNode }, "nothing would import", ""},
+		{"scope node", func(f *facts) { f.Services[0].Spec.Volumes[0].Scope = appspec.ScopeNode }, "nothing would import", ""},
 		{"replicas", func(f *facts) { f.Services[0].Spec.Scale.Max = 2 }, "{scope: cluster}", ""},
 		{"volume driver", func(f *facts) { f.dockerVolumes["shop_db"] = dockerVolume{Driver: "nfs"} }, "has a driver", ""},
 		{"two sources", func(f *facts) {
@@ -170,7 +171,7 @@ func TestPlanRefusesOrWarns(t *testing.T) {
 		}, "different versions", ""},
 		{"directory left out", func(f *facts) { f.old[1].Mounts = []mount{bind} }, "", "is left out"},
 		{"directory copied", func(f *facts) {
-			f.old[1].Mounts, f.Services[1].Spec.Bundles = []mount{bind}, []fsm.Bundle{{Target: "/conf"}}
+			f.old[1].Mounts, f.Services[1].Spec.Bundles = []mount{bind}, []appspec.Bundle{{Target: "/conf"}}
 		}, "", "becomes a copy"},
 		{"large layer", func(f *facts) { f.old[1].SizeRw = 2 * largeLayer }, "", "written 20MB"},
 		{"variables", func(f *facts) {

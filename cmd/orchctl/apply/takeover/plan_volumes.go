@@ -8,6 +8,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli/await"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Import is a Docker volume or a directory that becomes a volume of the cluster.
@@ -21,8 +22,8 @@ type Import struct {
 	except []string
 }
 
-func isImportable(v fsm.Volume) bool {
-	return v.Scope == fsm.ScopeCluster || (v.Scope == "" && v.IfLost != fsm.IfLostBegin)
+func isImportable(v appspec.Volume) bool {
+	return v.Scope == appspec.ScopeCluster || (v.Scope == "" && v.IfLost != appspec.IfLostBegin)
 }
 
 // planImports gives each volume what the old containers have at its target. That holds whatever the names are.
@@ -30,7 +31,7 @@ func (p *Plan) planImports(f facts) {
 	for _, c := range f.old {
 		s, _ := f.serviceOf(c)
 		for _, m := range c.Mounts {
-			i := slices.IndexFunc(s.Spec.Volumes, func(v fsm.Volume) bool { return v.Target == m.Destination })
+			i := slices.IndexFunc(s.Spec.Volumes, func(v appspec.Volume) bool { return v.Target == m.Destination })
 			isOnDisk := m.Type == volumeMount || m.Type == bindMount
 			if i >= 0 && isOnDisk && isImportable(s.Spec.Volumes[i]) {
 				p.addImport(f, s.Spec.Volumes[i].Name, m)
@@ -177,12 +178,12 @@ func (p *Plan) checkMount(f facts, c container, m mount) {
 	}
 }
 
-func fateOfBind(spec fsm.Spec, target string) string {
+func fateOfBind(spec appspec.Spec, target string) string {
 	switch {
-	case slices.ContainsFunc(spec.Bundles, func(b fsm.Bundle) bool { return b.Target == target }),
-		slices.ContainsFunc(spec.Files, func(f fsm.File) bool { return f.Target == target }):
+	case slices.ContainsFunc(spec.Bundles, func(b appspec.Bundle) bool { return b.Target == target }),
+		slices.ContainsFunc(spec.Files, func(f appspec.File) bool { return f.Target == target }):
 		return "becomes a copy of what it has now; later changes are not kept"
-	case slices.ContainsFunc(spec.Mounts, func(m fsm.Mount) bool { return m.Target == target }):
+	case slices.ContainsFunc(spec.Mounts, func(m appspec.Mount) bool { return m.Target == target }):
 		return "is not copied; the service mounts that path of its node"
 	}
 	return "is left out"

@@ -12,7 +12,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
-	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // PollInterval is short, because a script often has a service stopped while it waits.
@@ -30,7 +30,7 @@ func AddFlag(cmd *cobra.Command, wait *time.Duration, defaultWait time.Duration,
 	cmd.Flags().DurationVar(wait, "wait", defaultWait, "How long to wait until "+until+" (0 to return immediately)")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if *wait < 0 {
-			return fmt.Errorf("--wait %s: expected a duration such as 10m, or 0", fsm.FormatDuration(*wait))
+			return fmt.Errorf("--wait %s: expected a duration such as 10m, or 0", appspec.FormatDuration(*wait))
 		}
 		return nil
 	}
@@ -101,7 +101,7 @@ func pollQuietly[T any](parent context.Context, session *cli.Session, c *api.Cli
 				return fmt.Errorf("the wait was interrupted; the operation continues in the cluster (%s)", pending)
 			}
 			return fmt.Errorf("%w after --wait %s; the operation continues in the cluster (%s)",
-				ErrTimedOut, fsm.FormatDuration(limit), pending)
+				ErrTimedOut, appspec.FormatDuration(limit), pending)
 		}
 	}
 }

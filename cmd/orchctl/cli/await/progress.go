@@ -12,6 +12,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // A log gets a line when a state is new, but no sooner than progressInterval after the start or after the last line
@@ -140,7 +141,7 @@ func (p *Progress) printStartFailures(lines []progressLine) {
 	}
 }
 
-func formatElapsed(d time.Duration) string { return fsm.FormatDuration(d.Truncate(time.Second)) }
+func formatElapsed(d time.Duration) string { return appspec.FormatDuration(d.Truncate(time.Second)) }
 
 // draw replaces the lines on the terminal. Each must take exactly one row, and none may scroll out of view.
 func (p *Progress) draw(lines []progressLine) {

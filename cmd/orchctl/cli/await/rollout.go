@@ -12,6 +12,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Rollout follows one revision of a service.
@@ -114,17 +115,17 @@ func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches
 	})
 	if errors.Is(err, ErrTimedOut) && watches[0].crashes != nil && pending[0].state.trouble == api.StateCrashing {
 		return fmt.Errorf("service %s is still crashing after --wait %s (%s); see 'orchctl logs %[1]s --previous'",
-			watches[0].Service, fsm.FormatDuration(limit), pending[0].text)
+			watches[0].Service, appspec.FormatDuration(limit), pending[0].text)
 	}
 
 	if errors.Is(err, ErrTimedOut) && len(watches[0].history) > 0 &&
 		watches[0].history[0].Outcome == fsm.Good && watches[0].Earlier {
 		return fmt.Errorf("service %s has had no healthy container within --wait %s (%s); see 'orchctl logs %[1]s --previous'",
-			watches[0].Service, fsm.FormatDuration(limit), pending[0].text)
+			watches[0].Service, appspec.FormatDuration(limit), pending[0].text)
 	}
 	if errors.Is(err, ErrTimedOut) {
 		reason := fmt.Sprintf("service %s: revision %d was not rolled out within --wait %s (%s)",
-			watches[0].Service, watches[0].Revision, fsm.FormatDuration(limit), pending[0].text)
+			watches[0].Service, watches[0].Revision, appspec.FormatDuration(limit), pending[0].text)
 		if watches[0].Temporary || watches[0].Atomic {
 			return errors.New(reason)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // watchedService is what a command that waits knows about a service.
@@ -106,7 +107,7 @@ func (s watchedService) progressWithState() (string, progressState) {
 		case p.Code == fsm.CauseStartService, p.Code == fsm.CauseRollBack:
 			if p.Code == fsm.CauseRollBack && p.DueInMS > 0 { // or it reads as if the rollback had begun
 				due := (time.Duration(p.DueInMS) * time.Millisecond).Round(time.Second)
-				p.What = "in " + fsm.FormatDuration(due) + ", orch will " + p.What
+				p.What = "in " + appspec.FormatDuration(due) + ", orch will " + p.What
 			}
 			return p.What + ": " + p.Reason, progressState{code: p.Code, obstacle: withoutMeasures(obstacle)}
 		}

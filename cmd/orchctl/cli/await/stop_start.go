@@ -11,6 +11,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Stopped waits until all containers of a service have stopped.
@@ -46,7 +47,8 @@ func Resumed(ctx context.Context, session *cli.Session, c *api.Client, name, nod
 		return pending, err
 	})
 	if errors.Is(err, ErrTimedOut) { // the limit may be shorter than --wait
-		return fmt.Errorf("timed out after %s (%s); see 'orchctl logs %s'", fsm.FormatDuration(limit), pending, name)
+		return fmt.Errorf("timed out after %s (%s); see 'orchctl logs %s'", appspec.FormatDuration(limit), pending,
+			name)
 	}
 	return err
 }

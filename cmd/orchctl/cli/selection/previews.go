@@ -15,6 +15,7 @@ import (
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // OnlyProject returns a scoped user's only project, or "". Previews do not count, because they come
@@ -49,12 +50,12 @@ func PreviewParent(ctx context.Context, session *cli.Session, c *api.Client,
 		return "", err
 	}
 
-	parents := slices.DeleteFunc(o.Projects.Projects(), func(name string) bool { return !strings.HasPrefix(name, fsm.PreviewsPrefix) })
+	parents := slices.DeleteFunc(o.Projects.Projects(), func(name string) bool { return !strings.HasPrefix(name, appspec.PreviewsPrefix) })
 	if len(parents) == 0 {
 		parents = o.Projects.Projects()
 	}
 	if len(parents) == 1 {
-		return strings.TrimPrefix(parents[0], fsm.PreviewsPrefix), nil
+		return strings.TrimPrefix(parents[0], appspec.PreviewsPrefix), nil
 	}
 
 	file := ofFile()
@@ -85,7 +86,7 @@ func PreviewCommandLine(verb string, p api.ProjectInfo) string {
 // RequireParent returns an error unless the user can see a project or may have previews of it.
 func RequireParent(ctx context.Context, c *api.Client, parent string) error {
 	o, err := c.Overview(api.WithProjects(ctx, []string{}))
-	if err != nil || o.Projects.Has(fsm.PreviewsPrefix+parent) {
+	if err != nil || o.Projects.Has(appspec.PreviewsPrefix+parent) {
 		return err
 	}
 	all, err := c.Projects(ctx)
@@ -127,7 +128,7 @@ var (
 // derivePreviewName returns a valid name as it is. Any other gets a hash, because its readable part may
 // also be that of another branch. The results must never change, or pipelines would lose their previews.
 func derivePreviewName(parent, branch string) string {
-	room := fsm.MaxProjectLength - len(fsm.PreviewProject(parent, ""))
+	room := appspec.MaxProjectLength - len(fsm.PreviewProject(parent, ""))
 	if previewNameRE.MatchString(branch) && len(branch) <= room {
 		return branch
 	}

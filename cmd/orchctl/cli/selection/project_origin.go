@@ -12,6 +12,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // IsEmpty reports whether a project has nothing that a file could replace or read.
@@ -130,8 +131,8 @@ func findVolumeDifference(file compose.Outline, project api.ProjectInfo) (differ
 
 // isOtherProgram reports whether an image is certainly from another repository than that of a spec. The name of a
 // built image says nothing, and a build leaves 'pull: never' in its spec.
-func isOtherProgram(image compose.OutlineImage, spec fsm.Spec) bool {
-	if image.Built && spec.Pull == fsm.PullNever {
+func isOtherProgram(image compose.OutlineImage, spec appspec.Spec) bool {
+	if image.Built && spec.Pull == appspec.PullNever {
 		return false
 	}
 

@@ -14,6 +14,7 @@ import (
 
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // countResponseBytes puts a proxy before n1. Its result returns the largest response of each route since its last call.
@@ -55,9 +56,9 @@ func TestCommandsOfAProjectDoNotReadOtherProjects(t *testing.T) {
 	c.Key = make([]byte, 32)
 	clitest.MustRun(t, "project", "create", "shop", "--preview-domain", "pre.example")
 	for i := range others {
-		spec := fsm.Spec{Name: fmt.Sprint("huge", i), Project: "huge", Image: "huge:1",
+		spec := appspec.Spec{Name: fmt.Sprint("huge", i), Project: "huge", Image: "huge:1",
 			Hosts: []string{fmt.Sprint("h", i, ".test")},
-			Jobs:  map[string]fsm.Job{"report": {Schedule: "0 0 * * *", Command: []string{"report"}}}}
+			Jobs:  map[string]appspec.Job{"report": {Schedule: "0 0 * * *", Command: []string{"report"}}}}
 		for route := range 150 {
 			spec.Routes = append(spec.Routes, fmt.Sprint("/", route, strings.Repeat("x", 190)))
 		}

@@ -8,6 +8,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestStatusShowsTheNextCheckpoints(t *testing.T) {
@@ -28,8 +29,8 @@ func TestStatusShowsTheNextCheckpoints(t *testing.T) {
 func TestScopedUserSeesOnlyTheirNextCheckpoints(t *testing.T) {
 	c := clitest.ServeRelease(t, "")
 	client := clitest.ServeScopedUser(t, c, func(*api.Backend) {})
-	spec := fsm.Spec{Name: "staging-app", Project: "staging", Image: "app:1", Private: true,
-		Separated: fsm.Separated{Services: map[string]string{"app": "staging-app"}}}
+	spec := appspec.Spec{Name: "staging-app", Project: "staging", Image: "app:1", Private: true,
+		Separated: appspec.Separated{Services: map[string]string{"app": "staging-app"}}}
 	c.Commit(fsm.PutService{Spec: spec.WithDefaults()})
 	if list, err := client.NextCheckpoints(t.Context()); err != nil || len(list) != 1 || list[0].Project != "staging" {
 		t.Errorf("list = %+v, %v; want only staging", list, err)

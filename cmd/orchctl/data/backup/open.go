@@ -16,6 +16,7 @@ import (
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/cli/selection"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 type openFlags struct {
@@ -77,7 +78,7 @@ func (f openFlags) request(cmd *cobra.Command, services []string) (r api.OpenBac
 	case given("at") && f.at == "":
 		return r, errors.New(`--at "": expected a time such as '2026-03-01 14:00'`)
 	case f.keep < time.Second || f.keep > api.MaxOpenedBackupTTL:
-		return r, fmt.Errorf("--keep %s: expected 1s to 24h", fsm.FormatDuration(f.keep))
+		return r, fmt.Errorf("--keep %s: expected 1s to 24h", appspec.FormatDuration(f.keep))
 	}
 
 	now := time.Now()

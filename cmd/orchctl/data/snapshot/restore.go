@@ -19,6 +19,7 @@ import (
 	"orch/cmd/orchctl/apply"
 	"orch/cmd/orchctl/cli"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 const restoreHelp = `Restore the services in a snapshot: their specs and manually set replica counts.
@@ -301,7 +302,7 @@ func restorePlan(ctx context.Context, c *api.Client, from, to *fsm.State,
 
 // sameSpec reports whether s equals the cluster's spec. Only a node can compare a plain secret with
 // an encrypted one.
-func sameSpec(ctx context.Context, c *api.Client, current, s fsm.Spec) (bool, error) {
+func sameSpec(ctx context.Context, c *api.Client, current, s appspec.Spec) (bool, error) {
 	if reflect.DeepEqual(current, s) || !s.HasSecrets() {
 		return reflect.DeepEqual(current, s), nil
 	}
@@ -386,7 +387,7 @@ func decryptPreviewAuth(from *fsm.State, key []byte) (projects []fsm.Project, er
 	projects = slices.Clone(from.Projects)
 	for i, p := range projects {
 		// The nodes seal them like those of a service with this name.
-		spec := fsm.Spec{Name: fsm.PreviewsPrefix + p.Name, BasicAuth: p.Settings.Previews.BasicAuth}
+		spec := appspec.Spec{Name: appspec.PreviewsPrefix + p.Name, BasicAuth: p.Settings.Previews.BasicAuth}
 		opened, err := spec.MapSecrets(func(_, name, value string) (string, error) {
 			return pki.OpenEnv(key, spec.Name, name, value)
 		})

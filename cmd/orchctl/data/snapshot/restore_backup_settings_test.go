@@ -5,6 +5,7 @@ import (
 
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestSnapshotRestoreKeepsBackups(t *testing.T) {
@@ -15,7 +16,7 @@ func TestSnapshotRestoreKeepsBackups(t *testing.T) {
 	clitest.WriteShop(t, "-", "read_only: true, backup: {keep: 50}, if_lost: restore")
 	clitest.MustRun(t, "apply", "-f", "shop.yaml", "--yes")
 	clitest.WantText(t, clitest.WarningsOf(t, "snapshot restore --yes old.snap"), "volume data keeps its current backup settings")
-	if _, v, ok := c.View().BackupOwner("data"); !ok || v.Backup.Keep != "50" || v.IfLost != fsm.IfLostRestore || v.ReadOnly {
+	if _, v, ok := c.View().BackupOwner("data"); !ok || v.Backup.Keep != "50" || v.IfLost != appspec.IfLostRestore || v.ReadOnly {
 		t.Errorf("volume = %+v, want that of the snapshot with the current backup", v)
 	}
 	clitest.WantOutput(t, "snapshot restore --yes old.snap", "0 services restored")

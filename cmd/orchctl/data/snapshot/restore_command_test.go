@@ -8,6 +8,7 @@ import (
 	"orch/agent/cluster/pki"
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // The first release allowed two services with the same route. Both are restored, and the older one
@@ -33,7 +34,7 @@ func TestRestoreGivesContestedRouteToOlderService(t *testing.T) {
 			t.Errorf("restore printed %q, want %q", out, want)
 		}
 	}
-	if owner := target.View().RouteOwners()[fsm.Route{Path: "/"}]; owner != "shop" {
+	if owner := target.View().RouteOwners()[appspec.Route{Path: "/"}]; owner != "shop" {
 		t.Errorf("/ belongs to %q", owner)
 	}
 	if err := os.WriteFile("f.yaml", []byte("name: acts\nimage: x\n"), 0o600); err != nil {

@@ -6,6 +6,7 @@ import (
 
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func serveEmptyCluster(t *testing.T) *clitest.FakeLeader {
@@ -21,9 +22,9 @@ func serveEmptyCluster(t *testing.T) *clitest.FakeLeader {
 func saveFailedMigration(t *testing.T, imageOf func(version int) string) (l *clitest.FakeLeader, file string) {
 	l, file = serveEmptyCluster(t), t.TempDir()+"/failed.snap"
 	put := func(name string, version int) fsm.Command {
-		spec := fsm.Spec{Name: name, Image: imageOf(version), Private: true, RunOnce: name == "migrate"}
+		spec := appspec.Spec{Name: name, Image: imageOf(version), Private: true, RunOnce: name == "migrate"}
 		if !spec.RunOnce {
-			spec.DependsOn = map[string]string{"migrate": fsm.ConditionCompleted}
+			spec.DependsOn = map[string]string{"migrate": appspec.ConditionCompleted}
 		}
 		return fsm.PutService{Spec: spec.WithDefaults(), Fingerprint: fmt.Sprint("build:", version)}
 	}

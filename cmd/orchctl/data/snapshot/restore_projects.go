@@ -11,6 +11,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli/selection"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // projectRestore is what a restore does to the records of projects.
@@ -62,7 +63,7 @@ func planProjectRestore(from, to *fsm.State) (projectRestore, error) {
 }
 
 // newSharedUses lists what a spec of the snapshot would share in the cluster, but does not in the snapshot.
-func newSharedUses(from, to *fsm.State, spec fsm.Spec) []fsm.SharedUse {
+func newSharedUses(from, to *fsm.State, spec appspec.Spec) []fsm.SharedUse {
 	// The restore replaces the routes of its other services, but volumes stay with their projects.
 	remaining := *to
 	remaining.Services = slices.DeleteFunc(slices.Clone(to.Services), func(sv fsm.Service) bool {

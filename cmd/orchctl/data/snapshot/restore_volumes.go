@@ -9,6 +9,7 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // volumesWithData returns the volumes that had data when a snapshot was taken.
@@ -25,7 +26,7 @@ func volumesWithData(from *fsm.State) []fsm.VolumeRecord {
 			continue
 		}
 		for _, v := range s.Spec.Volumes {
-			perNode[v.Name] = perNode[v.Name] || s.Spec.Scale.Max != 1 || v.IfLost == fsm.IfLostBegin
+			perNode[v.Name] = perNode[v.Name] || s.Spec.Scale.Max != 1 || v.IfLost == appspec.IfLostBegin
 			if !slices.ContainsFunc(found, func(r fsm.VolumeRecord) bool { return r.Key == v.Name }) {
 				found = append(found, fsm.VolumeRecord{Key: v.Name, Project: s.Spec.Project})
 			}

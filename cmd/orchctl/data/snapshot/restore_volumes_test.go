@@ -6,15 +6,16 @@ import (
 
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestRestoreNeverStartsAVolumeEmpty(t *testing.T) {
 	old := clitest.NewVolumeCluster(t)
-	old.Deploy("db", fsm.ScopeCluster, "data")
+	old.Deploy("db", appspec.ScopeCluster, "data")
 	old.Start("db", 1, "n2")
-	old.Deploy("etcd", fsm.ScopeReplica, "log")
+	old.Deploy("etcd", appspec.ScopeReplica, "log")
 	old.Start("etcd", 1, "n3")
-	old.Deploy("new", fsm.ScopeCluster, "fresh")
+	old.Deploy("new", appspec.ScopeCluster, "fresh")
 	file := filepath.Join(t.TempDir(), "old.snap")
 	clitest.MustRun(t, "snapshot", "save", file)
 

@@ -9,14 +9,15 @@ import (
 	"orch/agent/cluster/snapshot"
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestSnapshotSaveInspectRestore(t *testing.T) {
 	l := clitest.ServeFakeLeader(t)
 	for _, c := range []fsm.Command{
-		fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "acts:1"}.WithDefaults()},
+		fsm.PutService{Spec: appspec.Spec{Name: "acts", Image: "acts:1"}.WithDefaults()},
 		fsm.ManualScale{Service: "acts", Count: 4},
-		fsm.PutService{Spec: fsm.Spec{Name: "users", Image: "acts:1", Routes: []string{"/api/v1/users"}, PortBase: 8100}.WithDefaults()},
+		fsm.PutService{Spec: appspec.Spec{Name: "users", Image: "acts:1", Routes: []string{"/api/v1/users"}, PortBase: 8100}.WithDefaults()},
 	} {
 		if _, err := l.ProposeHere(t.Context(), c); err != nil {
 			t.Fatal(err)
@@ -40,7 +41,7 @@ func TestSnapshotSaveInspectRestore(t *testing.T) {
 	}
 
 	// Remove one service and change the other.
-	for _, c := range []fsm.Command{fsm.RemoveService{Name: "users"}, fsm.PutService{Spec: fsm.Spec{Name: "acts", Image: "acts:2"}.WithDefaults()}, fsm.ManualScale{Service: "acts"}} {
+	for _, c := range []fsm.Command{fsm.RemoveService{Name: "users"}, fsm.PutService{Spec: appspec.Spec{Name: "acts", Image: "acts:2"}.WithDefaults()}, fsm.ManualScale{Service: "acts"}} {
 		if _, err := l.ProposeHere(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}

@@ -6,11 +6,12 @@ import (
 
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestVolumeAcceptServesOlderData(t *testing.T) {
 	c := clitest.NewVolumeCluster(t)
-	c.Deploy("db", fsm.ScopeCluster, "data")
+	c.Deploy("db", appspec.ScopeCluster, "data")
 	c.Start("db", 1, "n2")
 	c.SyncNodes()
 	clitest.WantOutput(t, "volume accept data", "nothing changed")

@@ -16,12 +16,13 @@ import (
 	"orch/agent/storage/volumecopy"
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // stoppedDatabase returns a cluster with the stopped service db, whose volume data is on n2.
 func stoppedDatabase(t *testing.T) *clitest.VolumeCluster {
 	c := clitest.NewVolumeCluster(t)
-	c.Deploy("db", fsm.ScopeCluster, "data")
+	c.Deploy("db", appspec.ScopeCluster, "data")
 	c.Start("db", 1, "n2")
 	c.Commit(fsm.StopService{Service: "db", Stopped: true})
 	c.RemoveContainers("db")
@@ -62,9 +63,9 @@ func TestExportAndImportThroughAnotherNode(t *testing.T) {
 
 func TestExportAndImportErrors(t *testing.T) {
 	c := clitest.NewVolumeCluster(t)
-	c.Deploy("db", fsm.ScopeCluster, "data")
+	c.Deploy("db", appspec.ScopeCluster, "data")
 	c.Start("db", 1, "n2")
-	c.Deploy("web", fsm.ScopeNode, "cache")
+	c.Deploy("web", appspec.ScopeNode, "cache")
 	c.Start("web", 1, "n1")
 	c.WriteFile("n3", "cache", "origin", "third")
 	c.SyncNodes()
@@ -178,7 +179,7 @@ func TestStagedImportIsDeletedOnlyAfterADefiniteFailure(t *testing.T) {
 
 func TestImportUsesNodeOfRelatedVolumes(t *testing.T) {
 	c := stoppedDatabase(t)
-	c.Deploy("db", fsm.ScopeCluster, "data", "wal")
+	c.Deploy("db", appspec.ScopeCluster, "data", "wal")
 	archive := c.Export("data")
 	_, err := c.WithInput(archive, "volume import wal --node n3")
 	clitest.WantError(t, err, "together with data, which is on n2")

@@ -5,11 +5,12 @@ import (
 
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestVolumeMoveReportsFailureAndSuccess(t *testing.T) {
 	c := clitest.NewVolumeCluster(t)
-	c.Deploy("db", fsm.ScopeCluster, "data", "wal")
+	c.Deploy("db", appspec.ScopeCluster, "data", "wal")
 	c.Start("db", 1, "n2")
 
 	result := c.RunInBackground("volume move data n3")
@@ -41,14 +42,14 @@ func TestVolumeMoveReportsFailureAndSuccess(t *testing.T) {
 func TestVolumeMoveExplainsRejections(t *testing.T) {
 	c := clitest.NewVolumeCluster(t)
 	c.Commit(fsm.LabelNode{ID: "n2", Set: map[string]string{"disk": "ssd"}})
-	c.Deploy("db", fsm.ScopeCluster, "data", "wal")
-	archiver := c.Deploy("archiver", fsm.ScopeCluster, "wal")
+	c.Deploy("db", appspec.ScopeCluster, "data", "wal")
+	archiver := c.Deploy("archiver", appspec.ScopeCluster, "wal")
 	archiver.Nodes = map[string]string{"disk": "ssd"}
 	c.Commit(fsm.PutService{Spec: archiver})
 	c.Start("db", 1, "n2")
-	c.Deploy("web", fsm.ScopeNode, "cache")
+	c.Deploy("web", appspec.ScopeNode, "cache")
 	c.Deploy("old", "", "files")
-	c.Deploy("etcd", fsm.ScopeReplica, "log")
+	c.Deploy("etcd", appspec.ScopeReplica, "log")
 	c.Start("etcd", 1, "n3")
 	c.SetStatus("n3", fsm.NodeDead)
 

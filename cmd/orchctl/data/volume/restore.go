@@ -19,6 +19,7 @@ import (
 	"orch/cmd/orchctl/cli/selection"
 	"orch/cmd/orchctl/data/backup"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // restoreRequestTimeout is added to --timeout, because planning a restore may read the repository.
@@ -164,7 +165,7 @@ func (a invocation) warnOfNewerDamage(ctx context.Context, c *api.Client, reques
 }
 
 func describeSource(from fsm.RestoreSource, now int64) string {
-	return fmt.Sprintf("%s, which is %s old (%s)", from.Describe(), fsm.FormatDuration(from.Age(now)), cli.FormatTime(time.UnixMilli(from.At)))
+	return fmt.Sprintf("%s, which is %s old (%s)", from.Describe(), appspec.FormatDuration(from.Age(now)), cli.FormatTime(time.UnixMilli(from.At)))
 }
 
 func (a invocation) describeRestore(plan api.RestorePlan) {

@@ -10,19 +10,20 @@ import (
 	"orch/cmd/orchctl/cli/await"
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestVolumeListShowsAllScopesAndStatuses(t *testing.T) {
 	c := clitest.NewVolumeCluster(t)
-	c.Deploy("db", fsm.ScopeCluster, "data")
+	c.Deploy("db", appspec.ScopeCluster, "data")
 	c.Start("db", 1, "n2")
-	c.Deploy("etcd", fsm.ScopeReplica, "log")
+	c.Deploy("etcd", appspec.ScopeReplica, "log")
 	c.Start("etcd", 1, "n1")
 	c.Start("etcd", 2, "n3")
-	c.Deploy("web", fsm.ScopeNode, "cache")
+	c.Deploy("web", appspec.ScopeNode, "cache")
 	c.Start("web", 1, "n1")
 	c.Start("web", 2, "n3")
-	c.Deploy("new", fsm.ScopeCluster, "fresh")
+	c.Deploy("new", appspec.ScopeCluster, "fresh")
 	c.WriteFile("n1", "data", "old", "x")
 	c.WriteFile("n1", "twice", "a", "x")
 	c.WriteFile("n2", "twice", "b", "x")
@@ -69,7 +70,7 @@ func TestVolumeCommandsExplainAnUnfinishedUpgrade(t *testing.T) {
 
 func TestVolumeRemovePromptsAndWaits(t *testing.T) {
 	c := clitest.NewVolumeCluster(t)
-	c.Deploy("db", fsm.ScopeCluster, "data")
+	c.Deploy("db", appspec.ScopeCluster, "data")
 	c.Start("db", 1, "n2")
 	c.WriteFile("n1", "data", "origin", "n1")
 	c.WriteFile("n3", "data", "origin", "n3")
@@ -103,7 +104,7 @@ func TestVolumeRemovePromptsAndWaits(t *testing.T) {
 
 func TestVolumeNamesAreCompleted(t *testing.T) {
 	c := clitest.NewVolumeCluster(t)
-	c.Deploy("db", fsm.ScopeCluster, "data", "wal")
+	c.Deploy("db", appspec.ScopeCluster, "data", "wal")
 	for line, want := range map[string]string{
 		"volume move d": "data\n:4", "volume rm w": "wal\n:4", "volume move data n": "n1\nn2\nn3\n:4",
 		"volume export data --node n2": "n2\n:4", "volume import data n": ":4", "stop d": "db\n:4",

@@ -19,6 +19,7 @@ import (
 	"orch/agent/cluster/pki"
 	"orch/agent/cluster/snapshot"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // FakeLeader is a node with a real state machine and no Raft.
@@ -93,7 +94,7 @@ func (l *FakeLeader) RemoveNode(ctx context.Context, id string, _ bool, _ string
 
 func (l *FakeLeader) Unconfirmed(context.Context) []string { return []string{"n7"} }
 
-func (l *FakeLeader) Image(context.Context, fsm.Spec, string) (api.ResolvedImage, error) {
+func (l *FakeLeader) Image(context.Context, appspec.Spec, string) (api.ResolvedImage, error) {
 	return api.ResolvedImage{}, nil
 }
 
@@ -150,7 +151,7 @@ func (l *FakeLeader) CrashLogs(_ context.Context, q api.LogQuery) ([]api.CrashLo
 }
 
 // Seal encrypts secrets with l.Key, as a real node does.
-func (l *FakeLeader) Seal(s fsm.Spec) (fsm.Spec, error) {
+func (l *FakeLeader) Seal(s appspec.Spec) (appspec.Spec, error) {
 	return s.MapSecrets(func(_, name, v string) (string, error) {
 		if !pki.SealedEnv(v) {
 			return pki.SealEnv(l.Key, s.Name, name, v)
@@ -193,7 +194,7 @@ func (l *FakeLeader) Backend() api.Backend {
 }
 
 // Unseal lets the node compare the database URLs of a preview with those of its parent.
-func (l *FakeLeader) Unseal(s fsm.Spec) (fsm.Spec, error) {
+func (l *FakeLeader) Unseal(s appspec.Spec) (appspec.Spec, error) {
 	return s.MapSecrets(func(_, name, value string) (string, error) {
 		if !pki.SealedEnv(value) {
 			return value, nil

@@ -10,6 +10,7 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // declaredVolumes has the VOLUMEs of each known image.
@@ -18,7 +19,7 @@ type declaredVolumes struct {
 	paths map[string][]string
 }
 
-func (d declaredVolumes) Image(_ context.Context, spec fsm.Spec, _ string) (image api.ResolvedImage, err error) {
+func (d declaredVolumes) Image(_ context.Context, spec appspec.Spec, _ string) (image api.ResolvedImage, err error) {
 	if _, known := d.paths[spec.Image]; known {
 		image.ID = spec.Image
 	}
@@ -59,7 +60,7 @@ type MovingTag struct {
 	atomic.Value
 }
 
-func (m *MovingTag) Image(context.Context, fsm.Spec, string) (api.ResolvedImage, error) {
+func (m *MovingTag) Image(context.Context, appspec.Spec, string) (api.ResolvedImage, error) {
 	return m.Load().(api.ResolvedImage), nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // ServeShop serves three nodes, a service db with a container and a volume on n2, and a service web
@@ -18,7 +19,7 @@ func ServeShop(t *testing.T) *VolumeCluster {
 	c.Key = make([]byte, 32)
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
 	t.Setenv("DOCKER_HOST", "unix://"+filepath.Join(t.TempDir(), "none.sock"))
-	c.Deploy("db", fsm.ScopeCluster, "data")
+	c.Deploy("db", appspec.ScopeCluster, "data")
 	c.Start("db", 1, "n2")
 	WriteTestFile(t, "web.yaml", "name: web\nimage: web:1\n")
 	WriteTestFile(t, "password", "a password\n")

@@ -14,6 +14,7 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // ServeScopedUser adds the isolated project staging, and makes orchctl an admin who is scoped to it.
@@ -52,7 +53,7 @@ var productionTraces = []string{"img:1", "web:1", "hunter2", "| tail", "false 0x
 func ServeProduction(t *testing.T) (check func(t *testing.T, what, output string)) {
 	c := ServeShop(t)
 	db, _ := c.View().Service("db")
-	db.Spec.Env, db.Spec.Jobs = map[string]string{"PASSWORD": "hunter2"}, map[string]fsm.Job{"report": {Schedule: "0 0 * * *", Command: []string{"hunter2"}}}
+	db.Spec.Env, db.Spec.Jobs = map[string]string{"PASSWORD": "hunter2"}, map[string]appspec.Job{"report": {Schedule: "0 0 * * *", Command: []string{"hunter2"}}}
 	c.Commit(fsm.PutService{Spec: db.Spec}, fsm.KeepImage{Key: "1:ab", Name: "img:1"})
 	ServeScopedUser(t, c, func(*api.Backend) {})
 	production := func() string {
@@ -87,7 +88,7 @@ type fakeContent struct {
 	api.BundleStore
 }
 
-func (fakeContent) Image(_ context.Context, spec fsm.Spec, digest string) (api.ResolvedImage, error) {
+func (fakeContent) Image(_ context.Context, spec appspec.Spec, digest string) (api.ResolvedImage, error) {
 	switch {
 	case digest != "":
 		return api.ResolvedImage{Image: fsm.Image{Digest: digest}}, nil
@@ -106,17 +107,17 @@ func (fakeContent) PushImage(context.Context, api.ImageOffer) error         { re
 func (fakeContent) PutBundle(string, io.Reader) error                       { return nil }
 func (fakeContent) FetchBundle(context.Context, string, bool) (bool, error) { return true, nil }
 
-var ProductionBundle = fsm.Bundle{Target: "/etc/app", Digest: "sha256:" + strings.Repeat("ab", 32)}
+var ProductionBundle = appspec.Bundle{Target: "/etc/app", Digest: "sha256:" + strings.Repeat("ab", 32)}
 
 // ServeStaging returns a client that is scoped to staging, next to a production with a bit of everything.
 func ServeStaging(t *testing.T) (*VolumeCluster, *api.Client) {
 	c := ServeShop(t)
 	c.Key = make([]byte, 32)
-	spec := fsm.Spec{Name: "prod-site", Project: "shop", Image: "built", Hosts: []string{"taken.staging.test"},
-		Ports: []fsm.PublishedPort{{Public: 6001, Container: 1}}, Bundles: []fsm.Bundle{ProductionBundle}}
+	spec := appspec.Spec{Name: "prod-site", Project: "shop", Image: "built", Hosts: []string{"taken.staging.test"},
+		Ports: []appspec.PublishedPort{{Public: 6001, Container: 1}}, Bundles: []appspec.Bundle{ProductionBundle}}
 	c.Commit(fsm.PutService{Spec: spec.WithDefaults(), ImageID: "sha256:built", Fingerprint: "1:built"},
 		fsm.KeepImage{Key: "1:0123456789abcdefff", Name: "pushed"},
-		fsm.PutService{Spec: fsm.Spec{Name: "staging-old", Project: "shop", Image: "img:1", Private: true}.WithDefaults()})
+		fsm.PutService{Spec: appspec.Spec{Name: "staging-old", Project: "shop", Image: "img:1", Private: true}.WithDefaults()})
 	c.WriteFile("n1", "staging-orphan", "secret", "of a removed service")
 	c.SyncNodes()
 	return c, ServeScopedUser(t, c, func(b *api.Backend) {

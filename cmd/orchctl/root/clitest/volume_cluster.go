@@ -17,6 +17,7 @@ import (
 	"orch/agent/storage/volumecopy"
 	"orch/agent/storage/volumedir"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // VolumeCluster runs the API servers of nodes n1 to n3, each with a real volume directory, on one
@@ -83,11 +84,11 @@ func (c *VolumeCluster) Commit(commands ...fsm.Command) {
 }
 
 // Deploy adds a service whose volumes have that scope.
-func (c *VolumeCluster) Deploy(service, scope string, names ...string) fsm.Spec {
+func (c *VolumeCluster) Deploy(service, scope string, names ...string) appspec.Spec {
 	c.T.Helper()
-	spec := fsm.Spec{Name: service, Image: "img:1", Project: "shop", Private: true}
+	spec := appspec.Spec{Name: service, Image: "img:1", Project: "shop", Private: true}
 	for _, name := range names {
-		spec.Volumes = append(spec.Volumes, fsm.Volume{Name: name, Target: "/" + name, Scope: scope})
+		spec.Volumes = append(spec.Volumes, appspec.Volume{Name: name, Target: "/" + name, Scope: scope})
 	}
 	spec = spec.WithDefaults()
 	c.Commit(fsm.PutService{Spec: spec})

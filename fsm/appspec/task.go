@@ -1,0 +1,86 @@
+package appspec
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// The values of Spec.Restart. Empty is RestartNo for a service that runs once, and RestartAlways
+// for all others.
+const (
+	RestartAlways = "always"
+	// RestartOnFailure does not restart a container that exits with code 0 by itself. In a service
+	// that runs once, the suffix :N limits the retries.
+	RestartOnFailure = "on-failure"
+	RestartNo        = "no"
+)
+
+// MayComplete reports whether a container that exits with code 0 by itself is done.
+func (s Spec) MayComplete() bool { return s.RunOnce || s.Restart == RestartOnFailure }
+
+// Retries returns how often a failed container of a service that runs once is started again.
+func (s Spec) Retries() (n int, limited bool) {
+	if s.Restart == RestartOnFailure {
+		return 0, false
+	}
+	n, _ = strconv.Atoi(strings.TrimPrefix(s.Restart, RestartOnFailure+":"))
+	return n, true
+}
+
+// withRunOnceDefaults turns off what only a server needs.
+func (s Spec) withRunOnceDefaults() Spec {
+	if !s.RunOnce {
+		return s
+	}
+	s.Private = true
+	setDefault(&s.Health.Type, HealthNone)
+	setDefault(&s.Scale.Max, max(1, s.Scale.Min))
+	setDefault(&s.Rollout.Order, StopFirst)
+	return s
+}
+
+const runOnceConflict = "cannot be set for a service that runs once: remove it, or remove run_once"
+
+// checkRunOnce validates run_once and restart.
+func (s Spec) checkRunOnce(check func(ok bool, key string, value any, want string)) {
+	if !s.RunOnce {
+		check(slices.Contains([]string{"", RestartAlways, RestartOnFailure}, s.Restart), "restart", strconv.Quote(s.Restart),
+			`"always" or "on-failure"; "no" and "on-failure:N" require run_once: true`)
+		return
+	}
+	n, limited := s.Retries()
+	hasRetryCount := n > 0 && s.Restart == fmt.Sprintf("%s:%d", RestartOnFailure, n)
+	check(!limited || s.Restart == "" || s.Restart == RestartNo || hasRetryCount,
+		"restart", strconv.Quote(s.Restart), `"no", "on-failure" or a number of retries such as "on-failure:3", because of run_once`)
+	check(s.HealthType() == HealthNone && len(s.Health.Command) == 0, "health", "", runOnceConflict)
+	check(len(s.Ports) == 0, "ports", "", runOnceConflict)
+	check(s.Rollout.Order != StartFirst, "rollout.order", "", StartFirst+" "+runOnceConflict)
+	check(s.Scale.Max == s.Scale.Min, "scale.max", s.Scale.Max, "the value of scale.min; a service that runs once does not autoscale")
+}
+
+// ExpectsConnections reports whether the health check or its fallback connects to the container.
+func (s Spec) ExpectsConnections() bool {
+	if s.ChecksByCommand() {
+		return s.Health.Fallback != "" && s.Health.Fallback != HealthNone
+	}
+	return s.HealthType() != HealthNone
+}
+
+// checkCommand validates a command that runs in a container of its own.
+func checkCommand(check func(ok bool, key string, value any, want string), key string, command []string) {
+	for i, arg := range command {
+		check(!strings.Contains(arg, "\x00") && (i > 0 || arg != ""), fmt.Sprintf("%s[%d]", key, i), fmt.Sprintf("%q", arg),
+			"a program and its arguments as list items")
+	}
+}
+
+// checkBefore validates the before command of a spec.
+func (s Spec) checkBefore(check func(ok bool, key string, value any, want string)) {
+	checkCommand(check, "before", s.Before)
+	limit := time.Duration(s.BeforeTimeout)
+	check(limit == 0 || limit >= time.Second, "before_timeout", FormatDuration(limit), "at least 1s; omit it for no limit")
+	check(limit == 0 || len(s.Before) > 0, "before_timeout", "", "requires a before command: add one, or remove before_timeout")
+}
