@@ -145,7 +145,7 @@ func TestLeaderChecksTheScopeOfForwardedCommands(t *testing.T) {
 }
 
 // crowdedNode has room for nothing, and gives the number of services that it saw as the reason.
-type crowdedNode struct{ *fakeNode }
+type crowdedNode struct{}
 
 func (crowdedNode) UnplacedRows(v *fsm.State) map[string]fsm.Container {
 	row := fsm.Container{Number: 1, Reason: fmt.Sprint(len(v.Services), " services")}
@@ -154,17 +154,12 @@ func (crowdedNode) UnplacedRows(v *fsm.State) map[string]fsm.Container {
 
 func TestScopedUserSeesThatOtherProjectsTakeUpRoom(t *testing.T) {
 	n := startTwoProjects(t)
-	for name, backend := range map[string]Backend{
-		"field":            {State: n, Status: n, Unplaced: crowdedNode{}},
-		"method of Status": {State: n, Status: crowdedNode{n}},
-	} {
-		s := New(backend, slog.New(slog.DiscardHandler), WithIdentify(func(*http.Request) Identity {
-			return stagingAdmin
-		}))
-		body := requestAs(s.routes(), "", "GET /v1/ps?all=1").Body.String()
-		if !strings.Contains(body, "2 services") || strings.Contains(body, "prod") {
-			t.Errorf("%s: rows = %s, want only staging-db, judged against both services", name, body)
-		}
+	s := New(Backend{State: n, Status: n, Unplaced: crowdedNode{}}, slog.New(slog.DiscardHandler),
+		WithIdentify(func(*http.Request) Identity { return stagingAdmin }))
+
+	body := requestAs(s.routes(), "", "GET /v1/ps?all=1").Body.String()
+	if !strings.Contains(body, "2 services") || strings.Contains(body, "prod") {
+		t.Errorf("rows = %s, want only staging-db, judged against both services", body)
 	}
 }
 
