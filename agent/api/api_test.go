@@ -1,7 +1,6 @@
 package api
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -251,11 +250,11 @@ func TestJSONKeysAreStable(t *testing.T) {
 			`"pending":[{"what":"relaunch acts/1","reason":"exit code 1","due_in_ms":500}],"impaired":[],"upgrade":{"level":1,"to":1,"waits":[]},"votes":{"all":0,"able":0,"may_lose":0}}`,
 		"/v1/events?since=5": `{"index":6,"at":"1970-01-01T00:00:06Z","kind":"healthy","service":"acts","number":1,"node":"n1","reason":"healthy","code":"other"}`,
 	} {
-		var b bytes.Buffer
-		if err := c.stream(t.Context(), path, &b); err != nil {
+		body, err := c.Get(t.Context(), path)
+		if err != nil {
 			t.Fatal(err)
 		}
-		if got := strings.TrimSpace(b.String()); got != want {
+		if got := strings.TrimSpace(string(body)); got != want {
 			t.Errorf("%s\n got %s\nwant %s", path, got, want)
 		}
 	}

@@ -101,7 +101,7 @@ func (s *Server) audited(route route, next http.Handler) http.Handler {
 		defer func() { a.end(cmp.Or(a.err, err)) }()
 
 		next.ServeHTTP(a, r.WithContext(context.WithValue(r.Context(), auditKey{}, a)))
-		if w.Header().Get(errorTrailer) == "" {
+		if w.Header().Get(ErrorTrailer) == "" {
 			err = nil
 		}
 	})
@@ -118,7 +118,7 @@ func (a *auditRecord) WriteHeader(status int) {
 
 func (a *auditRecord) Write(b []byte) (int, error) {
 	if a.status >= http.StatusBadRequest && a.err == nil {
-		a.err = decodeError(a.status, b)
+		a.err = DecodeError(a.status, b)
 	}
 	a.status = cmp.Or(a.status, http.StatusOK)
 	n, err := a.ResponseWriter.Write(b)
@@ -281,7 +281,7 @@ func (a *auditRecord) end(err error) {
 
 // classify calls an action failed only if it had no effect, because failures are not kept as long.
 func (a *auditRecord) classify(err error) (AuditResult, string) {
-	response, status := toAPIError(err)
+	response, status := EncodeError(err)
 	if remote := (*Error)(nil); errors.As(err, &remote) {
 		response = remote
 	}

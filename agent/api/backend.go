@@ -43,7 +43,7 @@ type Backend struct {
 	Bundles BundleStore
 	Mounts  MountLister
 
-	// The remaining fields may be nil. Pointers keep Backend comparable, as it was released.
+	// The remaining fields may be nil.
 	Leases     LeaseReporter
 	Volumes    *VolumeAccess
 	VolumePeer VolumePeer

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"log/slog"
+	"net/http"
 )
 
 // wholeNode is a backend in one value, so that a test can embed a fakeNode and override a method.
@@ -45,3 +46,17 @@ func withVolumePeer(p VolumePeer) Option { return func(s *Server) { s.backend.Vo
 func (n *fakeNode) CrashLogs(_ context.Context, q LogQuery) ([]CrashLog, error) {
 	return []CrashLog{{Service: q.Service, Number: q.Number, How: "exit code 3"}}, nil
 }
+
+// clientThrough returns a client whose requests go to a transport in place of the network.
+func clientThrough(transport http.RoundTripper) *Client {
+	outer := &http.Transport{}
+	outer.RegisterProtocol("http", transport)
+	return NewClient("n1", outer)
+}
+
+// clientOfHandler returns a client whose requests go straight to a handler.
+func clientOfHandler(h http.HandlerFunc) *Client { return clientThrough(inProcessTransport{h}) }
+
+type writeFunc func([]byte) (int, error)
+
+func (f writeFunc) Write(b []byte) (int, error) { return f(b) }

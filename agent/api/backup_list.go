@@ -170,7 +170,7 @@ func (s *Server) volumeBackups(w http.ResponseWriter, r *http.Request) {
 		list.Repository = v.BackupRepository.Location
 		var backups []BackupInfo
 		if backups, list.Warning, err = s.backend.Backups.Inventory(r.Context(), key); err != nil {
-			list.Error = userMessage(err)
+			list.Error = UserMessage(err)
 		} else {
 			isCheckpoint := func(b BackupInfo) bool { return b.Checkpoint != "" }
 			list.Backups = slices.DeleteFunc(slices.Clone(backups), isCheckpoint)

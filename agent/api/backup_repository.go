@@ -130,7 +130,7 @@ func (s *Server) repositoryView(ctx context.Context) (*fsm.State, error) {
 	}
 }
 
-func (r BackupInitRequest) validate() error {
+func validateBackupInit(r BackupInitRequest) error {
 	for _, secret := range []string{r.Password, r.AccessKeyID, r.SecretAccessKey} {
 		if len(secret) > maxBackupSecret || strings.ContainsAny(secret, "\x00\r\n") {
 			return fmt.Errorf("%w: the password and each S3 key must be one line of at most %d bytes", ErrBadRequest, maxBackupSecret)
@@ -148,7 +148,7 @@ func (r BackupInitRequest) validate() error {
 }
 
 func (s *Server) initBackups(w http.ResponseWriter, r *http.Request, request BackupInitRequest) {
-	err := request.validate()
+	err := validateBackupInit(request)
 	if err == nil {
 		_, err = s.repositoryView(r.Context())
 	}

@@ -27,7 +27,8 @@ const (
 	bundleToAllNodes = true
 )
 
-type bundleReply struct {
+// BundleResponse reports whether a node or the cluster has a bundle.
+type BundleResponse struct {
 	Found bool `json:"found"`
 }
 
@@ -73,7 +74,7 @@ func (s *Server) putBundle(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) fetchBundle(w http.ResponseWriter, r *http.Request, replicate bool) {
-	var result bundleReply
+	var result BundleResponse
 	digest, err := bundleDigest(r)
 	if err == nil && s.mayMountBundle(r, digest) {
 		result.Found, err = s.backend.Bundles.FetchBundle(r.Context(), digest, replicate)
@@ -122,14 +123,14 @@ func (c *Client) PutBundle(ctx context.Context, digest string, archive io.Reader
 // ReplicateBundle reports whether the cluster has a bundle. If so, a majority of the nodes has it
 // on return.
 func (c *Client) ReplicateBundle(ctx context.Context, digest string) (bool, error) {
-	var result bundleReply
+	var result BundleResponse
 	err := c.call(ctx, http.MethodPost, "/v1/bundles/"+url.PathEscape(digest), nil, &result)
 	return result.Found, err
 }
 
 // FetchBundle makes the node get a bundle from the others, and reports whether it has it.
 func (c *Client) FetchBundle(ctx context.Context, digest string) (bool, error) {
-	var result bundleReply
+	var result BundleResponse
 	err := c.call(ctx, http.MethodPost, "/v1/node/bundles/"+url.PathEscape(digest), nil, &result)
 	return result.Found, err
 }

@@ -68,15 +68,15 @@ type CertificateList struct {
 func Certificates(v *fsm.State, now time.Time) CertificateList {
 	out := CertificateList{Certificates: []CertificateInfo{}}
 	if a := v.ACME; a.Directory != "" {
-		out.ACME = &ACMEInfo{Directory: a.Directory, Mail: a.Mail, Since: timeOf(a.Since), By: a.By}
+		out.ACME = &ACMEInfo{Directory: a.Directory, Mail: a.Mail, Since: TimeOf(a.Since), By: a.By}
 	}
 
 	ordered := v.ACMENames(now.UnixMilli())
 	for _, c := range certificateEntries(v, ordered) {
-		i := CertificateInfo{Names: c.Names, Own: c.Own, Issuer: c.Pair.Issuer, Until: timeOf(c.Pair.Until),
-			Reason: c.Reason, Tried: timeOf(c.TriedAt), By: c.By}
+		i := CertificateInfo{Names: c.Names, Own: c.Own, Issuer: c.Pair.Issuer, Until: TimeOf(c.Pair.Until),
+			Reason: c.Reason, Tried: TimeOf(c.TriedAt), By: c.By}
 		if out.ACME != nil && !c.Own && slices.Contains(ordered, c.Names[0]) {
-			i.Next = timeOf(v.ACME.NextOrder(c))
+			i.Next = TimeOf(v.ACME.NextOrder(c))
 		}
 
 		i.Overridden = certificateOverrides(v, c, now.UnixMilli())
@@ -204,7 +204,7 @@ func (s *Server) storeCertificate(ctx context.Context, c fsm.PutCertificate) (i 
 	}
 
 	stored, _ := v.Certificate(c.Names...)
-	i = CertificateInfo{Names: c.Names, Own: true, Issuer: c.Pair.Issuer, Until: timeOf(c.Pair.Until),
+	i = CertificateInfo{Names: c.Names, Own: true, Issuer: c.Pair.Issuer, Until: TimeOf(c.Pair.Until),
 		State: "valid", By: c.By}
 	i.Overridden = certificateOverrides(v, stored, time.Now().UnixMilli())
 	if err := checkServed(stored, i.Overridden); err != nil {

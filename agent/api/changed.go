@@ -27,20 +27,29 @@ type effectRecorder struct {
 
 type effectKey struct{}
 
+// WithEffectRecorder returns a context that collects the effects of a request's writes, for SetChangedHeader.
+func WithEffectRecorder(ctx context.Context, response http.Header) context.Context {
+	return context.WithValue(ctx, effectKey{}, &effectRecorder{response: response})
+}
+
 func recordEffect(ctx context.Context, effect uint32) {
 	if r, ok := ctx.Value(effectKey{}).(*effectRecorder); ok {
 		r.seen.Or(effect)
 	}
 }
 
-func recordCommit(ctx context.Context) {
+// RecordUnknownEffect notes that a write with ctx may or may not have changed the state.
+func RecordUnknownEffect(ctx context.Context) { recordEffect(ctx, effectUnknown) }
+
+// RecordCommit notes that a write of the request has succeeded.
+func RecordCommit(ctx context.Context) {
 	if r, ok := ctx.Value(effectKey{}).(*effectRecorder); ok {
 		r.committed.Store(true)
 	}
 }
 
-// hasCommitted reports whether an earlier write of the request has succeeded.
-func hasCommitted(ctx context.Context) bool {
+// HasCommitted reports whether an earlier write of the request has succeeded.
+func HasCommitted(ctx context.Context) bool {
 	r, ok := ctx.Value(effectKey{}).(*effectRecorder)
 	return ok && r.committed.Load()
 }
@@ -71,16 +80,15 @@ func recordResponse(ctx context.Context, response http.Header) {
 	}
 }
 
-// recordEffects gives each request an effectRecorder.
+// recordEffects lets each response report whether its request has changed the state.
 func recordEffects(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		ctx := context.WithValue(r.Context(), effectKey{}, &effectRecorder{response: w.Header()})
-		next.ServeHTTP(w, r.WithContext(ctx))
+		next.ServeHTTP(w, r.WithContext(WithEffectRecorder(r.Context(), w.Header())))
 	})
 }
 
-// setChangedHeader reports the effect of a request so far. Only the handler's goroutine may call it.
-func setChangedHeader(ctx context.Context) {
+// SetChangedHeader reports the effect of a request so far. Only the handler's goroutine may call it.
+func SetChangedHeader(ctx context.Context) {
 	r, ok := ctx.Value(effectKey{}).(*effectRecorder)
 	if !ok {
 		return

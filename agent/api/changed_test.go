@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -24,7 +25,8 @@ func (p *proposalScript) Propose(ctx context.Context, _ fsm.Command) (any, error
 	case "changed", "unchanged":
 		RecordChange(ctx, result == "changed")
 	case "no header":
-		recordResponse(ctx, http.Header{})
+		withoutHeader := clientOfHandler(func(http.ResponseWriter, *http.Request) {})
+		return nil, withoutHeader.UndrainNode(ctx, "n1")
 	case "lost":
 		return nil, ErrUnknown
 	case "no leader":
@@ -56,7 +58,7 @@ func TestChangedHeaderIsSetOnlyIfKnown(t *testing.T) {
 			}
 			reply(w, struct{}{}, err)
 		})).ServeHTTP(response, httptest.NewRequest(http.MethodPost, "/", nil))
-		if got := response.Result().Header.Get(changedHeader); got != want || response.Code != http.StatusOK {
+		if got := response.Result().Header.Get("Orch-Changed"); got != want || response.Code != http.StatusOK {
 			t.Errorf("%s: status %d with header %q, want 200 with %q", proposals, response.Code, got, want)
 		}
 	}
@@ -65,7 +67,7 @@ func TestChangedHeaderIsSetOnlyIfKnown(t *testing.T) {
 func TestRunChangeReportsARepeatedStop(t *testing.T) {
 	c := clientOf(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set(changedHeader, "false")
-		writeJSON(w, http.StatusOK, struct{}{})
+		io.WriteString(w, "{}")
 	})
 	unchanged, err := c.RunChange(t.Context(), func(ctx context.Context) error { return c.StopService(ctx, "web") })
 	if err != nil || !unchanged {
@@ -79,7 +81,7 @@ func TestRunChangeTrustsTheHeader(t *testing.T) {
 		c := clientOf(func(w http.ResponseWriter, r *http.Request) {
 			paths = append(paths, r.URL.Path)
 			w.Header().Set(changedHeader, header)
-			writeJSON(w, http.StatusOK, struct{}{})
+			io.WriteString(w, "{}")
 		})
 		unchanged, err := c.RunChange(t.Context(), func(ctx context.Context) error { return c.UndrainNode(ctx, "n1") })
 		if err != nil || unchanged != want {

@@ -54,11 +54,11 @@ type ChaosTarget struct {
 func (r ChaosRequest) Check() error {
 	switch {
 	case !slices.Contains(Faults, r.Fault):
-		return badRequestf("unknown fault %q: expected %s", r.Fault, JoinOr(Faults))
+		return BadRequestf("unknown fault %q: expected %s", r.Fault, JoinOr(Faults))
 	case r.Number < 0 || (r.Number > 0 && r.Service == ""):
-		return badRequestf("invalid container %q/%d: expected a service and a number from 1", r.Service, r.Number)
+		return BadRequestf("invalid container %q/%d: expected a service and a number from 1", r.Service, r.Number)
 	case r.Fault == ContainerPaused && (r.PauseMS < 1 || r.PauseMS > MaxPause):
-		return badRequestf("invalid pause of %d ms: expected 1 to %d", r.PauseMS, MaxPause)
+		return BadRequestf("invalid pause of %d ms: expected 1 to %d", r.PauseMS, MaxPause)
 	}
 	return nil
 }

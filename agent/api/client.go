@@ -37,7 +37,7 @@ func NewClient(addr string, transport *http.Transport) *Client {
 			return (&net.Dialer{}).DialContext(ctx, "unix", addr)
 		}
 		transport = &http.Transport{DialContext: dial, IdleConnTimeout: time.Second}
-		return &Client{http: &http.Client{Transport: transport}, base: "http://" + socketHost, name: addr}
+		return &Client{http: &http.Client{Transport: transport}, base: "http://" + SocketHost, name: addr}
 	}
 	if transport == nil {
 		transport = &http.Transport{IdleConnTimeout: time.Second}
@@ -77,7 +77,7 @@ func (c *Client) open(ctx context.Context, method, path string, body []byte) (io
 // send streams body, which may have any length, and returns the response body.
 func (c *Client) send(ctx context.Context, method, path string, body io.Reader) (io.ReadCloser, error) {
 	header := http.Header{}
-	if hopCount(ctx) > 0 {
+	if HopCount(ctx) > 0 {
 		header.Set(forwardedHeader, "1")
 	}
 	resp, err := c.request(ctx, method, path, header, body)
@@ -85,7 +85,7 @@ func (c *Client) send(ctx context.Context, method, path string, body io.Reader) 
 		return nil, err
 	}
 	if resp.StatusCode != http.StatusOK {
-		return nil, decodeError(resp.StatusCode, readErrorBody(resp))
+		return nil, DecodeError(resp.StatusCode, readErrorBody(resp))
 	}
 	if method != http.MethodGet {
 		recordResponse(ctx, resp.Header)
@@ -288,7 +288,7 @@ func (c *Client) Propose(ctx context.Context, cmd fsm.Command) (any, error) {
 		return nil, err
 	}
 
-	var out proposeResponse
+	var out ProposeResponse
 	if err := c.callRaw(ctx, http.MethodPost, "/v1/propose", data, &out); err != nil {
 		return nil, ClassifyForwardError(err)
 	}

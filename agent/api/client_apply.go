@@ -88,7 +88,7 @@ func (c *Client) Plan(ctx context.Context, s appspec.Spec, o ApplyOptions) (Plan
 // PlanWithImage is Plan for a caller that goes on to apply the spec.
 func (c *Client) PlanWithImage(ctx context.Context, s appspec.Spec, o ApplyOptions) (p PlanWithImage, err error) {
 	if o.OwnVolumes != "" { // a node refuses thousands of them in the query before it reads the spec
-		if err := checkSubmittedSize(s); err != nil {
+		if err := CheckSubmittedSize(s); err != nil {
 			return p, err
 		}
 	}
@@ -107,7 +107,7 @@ func (c *Client) CheckTogether(ctx context.Context, specs []appspec.Spec) error 
 // BackupLosses says which protection volumes lose if specs are applied and services removed. Single
 // plans cannot tell for a volume that several of them mount.
 func (c *Client) BackupLosses(ctx context.Context, specs []appspec.Spec, removed []string) ([]string, error) {
-	var result checkResult
+	var result CheckResult
 	err := c.check(ctx, specs, url.Values{"remove": removed}, &result)
 	return result.BackupLosses, err
 }

@@ -57,7 +57,7 @@ type fallback struct {
 func fallbacksFor(spec appspec.Spec, level int) (list []fallback) {
 	var notes []string
 	if level < fsm.VolumeLevel && (spec.HasScope(appspec.ScopeCluster) || spec.HasScope(appspec.ScopeNode)) {
-		spec, notes = withoutScopes(spec, level), []string{"scope is ignored because the cluster has not finished its upgrade: each node has its own directory. " + applyAgain}
+		spec, notes = WithoutScopes(spec, level), []string{"scope is ignored because the cluster has not finished its upgrade: each node has its own directory. " + applyAgain}
 		list = append(list, fallback{spec, notes})
 	}
 	if level < fsm.TrafficLevel && spec.Rollout.MaxErrors != "" {
@@ -114,8 +114,8 @@ func withoutOptions(spec appspec.Spec) appspec.Spec {
 // ifLostLevel is the level that introduced if_lost. Below it, no container waits for its volume.
 const ifLostLevel = 4
 
-// withoutScopes returns the closest spec that a cluster below fsm.VolumeLevel accepts.
-func withoutScopes(spec appspec.Spec, level int) appspec.Spec {
+// WithoutScopes returns the closest spec that a cluster below fsm.VolumeLevel accepts.
+func WithoutScopes(spec appspec.Spec, level int) appspec.Spec {
 	spec.Volumes = slices.Clone(spec.Volumes)
 	for i, x := range spec.Volumes {
 		switch {
@@ -130,7 +130,7 @@ func withoutScopes(spec appspec.Spec, level int) appspec.Spec {
 
 // check posts specs to be checked together.
 func (c *Client) check(ctx context.Context, specs []appspec.Spec, parameters url.Values, result any) error {
-	list := make([]checkedSpec, len(specs))
+	list := make([]CheckedSpec, len(specs))
 	for i, spec := range specs {
 		whole, _ := json.Marshal(spec)                                      // the call reports what cannot be encoded
 		spec.Env, spec.SecretEnv, spec.Files, spec.Page = nil, nil, nil, "" // large, and never in conflict
@@ -139,7 +139,7 @@ func (c *Client) check(ctx context.Context, specs []appspec.Spec, parameters url
 		sent, _ := json.Marshal(spec)
 		query := url.Values{"omitted": {strconv.Itoa(len(whole) - len(sent))}}
 		encodeSource(query, spec)
-		list[i] = checkedSpec{spec, query.Encode()}
+		list[i] = CheckedSpec{spec, query.Encode()}
 	}
 	return c.call(ctx, http.MethodPost, "/v1/check?"+parameters.Encode(), list, result)
 }
@@ -169,7 +169,8 @@ func encodeSource(q url.Values, spec appspec.Spec) {
 	}
 }
 
-func decodeSource(q url.Values) appspec.SpecSource {
+// DecodeSource reads the source of a spec from a request's query.
+func DecodeSource(q url.Values) appspec.SpecSource {
 	return appspec.SpecSource{
 		DefaultScale:  q.Get("default_scale") == "1",
 		DefaultTarget: q.Get("default_target") == "1",

@@ -168,7 +168,7 @@ func (c *Client) attempt(r *http.Request) (*http.Response, outcome, error) {
 		return resp, final, nil
 	}
 
-	err = decodeError(resp.StatusCode, readErrorBody(resp))
+	err = DecodeError(resp.StatusCode, readErrorBody(resp))
 	switch {
 	case errors.Is(err, ErrNotReady):
 		return nil, catchingUp, err
@@ -222,7 +222,7 @@ func afterUnknownOutcome(resp *http.Response, err, unknownErr error) (*http.Resp
 	}
 
 	if err == nil {
-		err = decodeError(resp.StatusCode, readErrorBody(resp))
+		err = DecodeError(resp.StatusCode, readErrorBody(resp))
 	}
 	return nil, fmt.Errorf("%w (%w: an earlier attempt may have taken effect)", err, ErrUnknown)
 }

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -52,7 +53,13 @@ func startScriptedNode(t *testing.T, sequence *Sequence, script ...error) *scrip
 		}
 
 		w.Header().Set(changedHeader, "true")
-		reply(w, Restarted{Revision: 2}, err)
+		var response any = Restarted{Revision: 2}
+		if err != nil {
+			e, status := EncodeError(err)
+			w.WriteHeader(status)
+			response = map[string]*Error{"error": e}
+		}
+		json.NewEncoder(w).Encode(response)
 	})}
 	go n.server.Serve(l)
 	t.Cleanup(func() { n.server.Close() })
@@ -188,7 +195,7 @@ func TestSequenceContinuesThroughAnotherNode(t *testing.T) {
 // A client sends a request again after ErrNoLeader.
 func TestRequestThatIsHalfDoneDoesNotReportNoLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx := context.WithValue(t.Context(), effectKey{}, &effectRecorder{})
+		ctx := WithEffectRecorder(t.Context(), http.Header{})
 		write := func(result error) error {
 			return retry(ctx, idempotent, func(context.Context, bool) error { return result })
 		}

@@ -15,5 +15,5 @@ func (h handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func clientOf(h http.HandlerFunc) *Client {
-	return &Client{http: &http.Client{Transport: handlerTransport(h)}, base: "http://" + socketHost}
+	return &Client{http: &http.Client{Transport: handlerTransport(h)}, base: "http://" + SocketHost}
 }

@@ -41,13 +41,13 @@ func (c *Client) Clients(ctx context.Context, q ClientQuery) (r ClientReport, er
 	return r, c.call(ctx, http.MethodGet, "/v1/clients?"+v.Encode(), nil, &r)
 }
 
-// nodeClientQuery selects the services of one node's counts.
-type nodeClientQuery struct {
+// NodeClientQuery selects the services of one node's counts.
+type NodeClientQuery struct {
 	Services []string `json:"services"`
 }
 
 func (s *Server) nodeClients(w http.ResponseWriter, r *http.Request) (any, error) {
-	var q nodeClientQuery
+	var q NodeClientQuery
 	if err := readJSON(w, r, &q); err != nil {
 		return nil, err
 	}
@@ -61,7 +61,7 @@ func (s *Server) clusterClients(_ http.ResponseWriter, r *http.Request) (any, er
 		return nil, err
 	}
 
-	counts, missing := s.stats.collectClients(r.Context(), v.Nodes, nodeClientQuery{services})
+	counts, missing := s.stats.collectClients(r.Context(), v.Nodes, NodeClientQuery{services})
 
 	report := ClientReport{ClientCounts: stats.MergeClients(counts).Cut(stats.ClusterLimit), Missing: missing}
 	report.Advice, report.BehindProxy = report.ClientCounts.BehindProxy()
@@ -89,14 +89,14 @@ func (s *Server) selectServices(v *fsm.State, q ClientQuery) (names []string, er
 	return names, nil
 }
 
-func (c *statsCollector) localClients(q nodeClientQuery) ClientCounts {
+func (c *statsCollector) localClients(q NodeClientQuery) ClientCounts {
 	if c.Clients == nil {
 		return ClientCounts{}
 	}
 	return c.Clients(q.Services)
 }
 
-func (c *statsCollector) collectClients(ctx context.Context, nodes []fsm.Node, q nodeClientQuery) (
+func (c *statsCollector) collectClients(ctx context.Context, nodes []fsm.Node, q NodeClientQuery) (
 	counts []ClientCounts, missing []MissingNode,
 ) {
 	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n fsm.Node) bool { return n.Status == fsm.NodeLeft })
@@ -111,7 +111,11 @@ func (c *statsCollector) collectClients(ctx context.Context, nodes []fsm.Node, q
 		}
 
 		timeout := statsFileFactor * c.timeoutFor(n.ID) // users ask during an overload
-		queries.Go(func() { errs[i] = c.callPeer(ctx, n, timeout, "/v1/node/clients", q, &results[i]) })
+		query := func(ctx context.Context, peer *Client) (err error) {
+			results[i], err = peer.NodeClients(ctx, q)
+			return err
+		}
+		queries.Go(func() { errs[i] = c.callPeer(ctx, n, timeout, query) })
 	}
 	queries.Wait()
 
@@ -124,4 +128,10 @@ func (c *statsCollector) collectClients(ctx context.Context, nodes []fsm.Node, q
 		}
 	}
 	return counts, missing
+}
+
+// NodeClients returns the counts of one node. Only other nodes may call it.
+func (c *Client) NodeClients(ctx context.Context, q NodeClientQuery) (counts ClientCounts, err error) {
+	err = c.call(ctx, http.MethodPost, "/v1/node/clients", q, &counts)
+	return counts, err
 }

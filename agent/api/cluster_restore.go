@@ -141,21 +141,21 @@ func (s *Server) requestExport(w http.ResponseWriter, r *http.Request) {
 	reply(w, exportStatus(s.view()), err)
 }
 
-// restoreEvent is one line of the response to a ClusterRestoreRequest. The last has the report.
-type restoreEvent struct {
+// RestoreEvent is one line of the response to a ClusterRestoreRequest. The last has the report.
+type RestoreEvent struct {
 	Progress string                `json:"progress,omitempty"`
 	Report   *ClusterRestoreReport `json:"report,omitempty"`
 }
 
 func (s *Server) restoreCluster(w http.ResponseWriter, r *http.Request) {
-	streamJSON(w, func(emit func(restoreEvent) error) error {
+	streamJSON(w, func(emit func(RestoreEvent) error) error {
 		var request ClusterRestoreRequest
 		if err := readJSON(w, r, &request); err != nil {
 			return err
 		}
 
 		v, err := s.repositoryView(r.Context())
-		if err = cmp.Or(request.Access.validate(), err); err != nil {
+		if err = cmp.Or(validateBackupInit(request.Access), err); err != nil {
 			return err
 		}
 		if v.AtLevel() < fsm.ProjectLevel || s.backend.Exports == nil {
@@ -163,7 +163,7 @@ func (s *Server) restoreCluster(w http.ResponseWriter, r *http.Request) {
 		}
 
 		report, err := s.backend.Exports.RestoreCluster(r.Context(), request, s.callerName(r), func(text string) {
-			_ = emit(restoreEvent{Progress: text}) // a client that has disconnected cancels the request
+			_ = emit(RestoreEvent{Progress: text}) // a client that has disconnected cancels the request
 		})
 		if record := auditOf(r); record.status == http.StatusOK && (err != nil || len(report.Failures) > 0) { // it has begun
 			record.end(errResponseAborted)
@@ -172,7 +172,7 @@ func (s *Server) restoreCluster(w http.ResponseWriter, r *http.Request) {
 			return err
 		}
 
-		return emit(restoreEvent{Report: &report})
+		return emit(RestoreEvent{Report: &report})
 	})
 }
 
@@ -183,7 +183,7 @@ func (c *Client) RestoreCluster(ctx context.Context, request ClusterRestoreReque
 	if err != nil {
 		return report, err
 	}
-	err = requestJSONStream(ctx, c, http.MethodPost, "/v1/backup/restore", body, func(e restoreEvent) error {
+	err = requestJSONStream(ctx, c, http.MethodPost, "/v1/backup/restore", body, func(e RestoreEvent) error {
 		if e.Report != nil {
 			report = *e.Report
 		} else {

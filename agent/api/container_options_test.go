@@ -112,6 +112,8 @@ func TestRestoredServiceKeepsItsDefaults(t *testing.T) {
 }
 
 func TestContainerOptionsNeedTheirLevel(t *testing.T) {
+	const optionsIgnored = "hostname, init, shm_size, ulimits and file modes are ignored because the cluster has not " +
+		"finished its upgrade. Apply this file again after 'orchctl upgrade --finish'"
 	_, c := atVolumeLevel(t)
 	for _, keys := range []string{"hostname: a", "init: true", "shm_size: 1g", "ulimits: {core: 0}", "files: [{target: /a, content: a, mode: 0600}]", "user: app", "user: 1:app"} {
 		if _, err := c.Plan(t.Context(), parseWeb(t, keys, false), ApplyOptions{}); !errors.Is(err, fsm.ErrLevel) {

@@ -34,10 +34,10 @@ type PortRelay func(ctx context.Context, to ContainerPort, accept func() (PortSt
 var ErrPortClosed = errors.New("connection refused")
 
 const (
-	// portProtocol is the protocol that a connection to a container is upgraded to.
-	portProtocol = "orch-tcp"
-	// codePortClosed is the error code of ErrPortClosed.
-	codePortClosed = "port_closed"
+	// PortProtocol is the protocol that a connection to a container is upgraded to.
+	PortProtocol = "orch-tcp"
+	// CodePortClosed is the error code of ErrPortClosed.
+	CodePortClosed = "port_closed"
 )
 
 func (s *Server) relayToContainer(w http.ResponseWriter, r *http.Request) {
@@ -56,7 +56,7 @@ func (s *Server) relayToContainer(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case hijacked:
 	case errors.Is(err, ErrPortClosed):
-		writeJSON(w, http.StatusBadGateway, map[string]*Error{"error": {codePortClosed, err.Error()}})
+		writeJSON(w, http.StatusBadGateway, map[string]*Error{"error": {CodePortClosed, err.Error()}})
 	default:
 		writeError(w, err)
 	}
@@ -82,7 +82,7 @@ func upgradeToPortStream(w http.ResponseWriter) (PortStream, error) {
 	if !ok {
 		return nil, errors.Join(errors.New("the connection does not support half-close"), conn.Close())
 	}
-	if err := switchProtocols(conn, portProtocol); err != nil {
+	if err := switchProtocols(conn, PortProtocol); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
 	return stream, nil
@@ -94,8 +94,8 @@ func (c *Client) DialContainer(ctx context.Context, to ContainerPort) (PortStrea
 		"service": {to.Service}, "number": {strconv.Itoa(to.Number)},
 		"generation": {strconv.FormatUint(to.Generation, 10)}, "port": {strconv.Itoa(to.Port)},
 	}
-	stream, err := openStream[PortStream](ctx, c, "/v1/node/container-port?"+q.Encode(), portProtocol)
-	if remote := (*Error)(nil); errors.As(err, &remote) && remote.Code == codePortClosed {
+	stream, err := openStream[PortStream](ctx, c, "/v1/node/container-port?"+q.Encode(), PortProtocol)
+	if remote := (*Error)(nil); errors.As(err, &remote) && remote.Code == CodePortClosed {
 		return nil, ErrPortClosed
 	}
 	return stream, err

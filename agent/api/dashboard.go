@@ -56,8 +56,8 @@ func DashboardHandler(state interface{ View() *fsm.State }, status StatusReporte
 			Node   string
 			Status Status
 			Rows   []Row
-		}{report.Node, displayStatus(status.Status(r.Context())),
-			withUnscheduled(v, RowsAt(v, max(v.Stamp, report.Now)), unplaced)}
+		}{report.Node, DisplayStatus(status.Status(r.Context())),
+			WithUnscheduled(v, RowsAt(v, max(v.Stamp, report.Now)), unplaced)}
 		dashboardTemplate.Execute(w, data) // fails only if the client has disconnected
 	})
 }

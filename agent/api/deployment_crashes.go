@@ -15,7 +15,7 @@ func noteCrashesAfterRollback(v *fsm.State, project string, list []DeploymentInf
 	}
 	var crashing []string
 	for _, sv := range v.ProjectServices(project) {
-		crashes := func(c fsm.Container) bool { return containerState(v, sv, c, now) == StateCrashing }
+		crashes := func(c fsm.Container) bool { return ContainerState(v, sv, c, now) == StateCrashing }
 		if slices.ContainsFunc(v.Rows(sv.Name), crashes) {
 			crashing = append(crashing, sv.Name)
 		}

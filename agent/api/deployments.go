@@ -79,8 +79,8 @@ func (c *Client) Deployments(ctx context.Context, project string) (list []Deploy
 }
 
 const (
-	// deploymentHeader has the fsm.DeploymentRequest of a change, as escaped JSON.
-	deploymentHeader = "Orch-Deployment"
+	// DeploymentHeader has the fsm.DeploymentRequest of a change, as escaped JSON.
+	DeploymentHeader = "Orch-Deployment"
 	// maxDeploymentHeader is enough for the names of all services that a project can have, if they fit in a command.
 	maxDeploymentHeader = fsm.MaxCommand
 )
@@ -101,13 +101,13 @@ func setDeploymentHeader(ctx context.Context, header http.Header) {
 		}
 		r.Why = fmt.Sprintf("%.*s", fsm.MaxReason, r.Why) // the state keeps no more
 		text, _ := json.Marshal(r)                        // it has only strings and numbers
-		header.Set(deploymentHeader, url.QueryEscape(string(text)))
+		header.Set(DeploymentHeader, url.QueryEscape(string(text)))
 	}
 }
 
 // deploymentOf returns the deployment that a request names, or nil if it names none or the cluster records none.
 func (s *Server) deploymentOf(r *http.Request) (request *fsm.DeploymentRequest, err error) {
-	text := r.Header.Get(deploymentHeader)
+	text := r.Header.Get(DeploymentHeader)
 	if text == "" || s.view().AtLevel() < fsm.DeploymentLevel {
 		return nil, nil
 	}
@@ -120,7 +120,7 @@ func (s *Server) deploymentOf(r *http.Request) (request *fsm.DeploymentRequest, 
 		slices.ContainsFunc(request.Remaining, func(name string) bool { return url.QueryEscape(name) != name }) {
 		return nil, fmt.Errorf("%w: header %s: expected at most %d bytes of escaped JSON, with a command among %v "+
 			"and service names as remaining, got %.80q",
-			ErrBadRequest, deploymentHeader, maxDeploymentHeader, commands, text)
+			ErrBadRequest, DeploymentHeader, maxDeploymentHeader, commands, text)
 	}
 
 	if s.view().AtLevel() < fsm.IntegrityLevel {

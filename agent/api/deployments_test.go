@@ -43,7 +43,7 @@ func startShop(t *testing.T, role fsm.Role) *shopServer {
 func (s *shopServer) send(request, header string) string {
 	parts := strings.SplitN(request+" ", " ", 3)
 	r, w := httptest.NewRequest(parts[0], parts[1], strings.NewReader(parts[2])), httptest.NewRecorder()
-	r.Header.Set(deploymentHeader, url.QueryEscape(header))
+	r.Header.Set(DeploymentHeader, url.QueryEscape(header))
 	s.Config.Handler.ServeHTTP(w, r)
 	return fmt.Sprint(w.Code, " ", w.Body)
 }
@@ -249,7 +249,7 @@ func TestBadDeploymentRequests(t *testing.T) {
 		for _, request := range []string{`POST /v1/services {"name":"new","image":"new","private":true}`,
 			"DELETE /v1/services/web", "POST /v1/services/web/restart {}", "POST /v1/services/web/rollback {}"} {
 			got := s.send(request, header)
-			if !strings.HasPrefix(got, "400") || !strings.Contains(got, deploymentHeader) {
+			if !strings.HasPrefix(got, "400") || !strings.Contains(got, DeploymentHeader) {
 				t.Errorf("%s with %.40s: %s, want the header refused", request, header, got)
 			}
 		}

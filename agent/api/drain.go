@@ -14,7 +14,8 @@ import (
 // maxDrainDeadline is the longest that a drain may take: a day of maintenance.
 const maxDrainDeadline = 24 * time.Hour
 
-type drainRequest struct {
+// DrainRequest is the body of a drain.
+type DrainRequest struct {
 	DeadlineMS  int64 `json:"deadline_ms"`
 	AbandonData bool  `json:"abandon_data,omitempty"`
 }
@@ -26,7 +27,7 @@ var drainRoutes = []route{
 }
 
 func (s *Server) drainNode(w http.ResponseWriter, r *http.Request) {
-	var body drainRequest
+	var body DrainRequest
 	err := readJSON(w, r, &body)
 	within := time.Duration(body.DeadlineMS) * time.Millisecond
 	if err == nil && (body.DeadlineMS < 1 || within > maxDrainDeadline) {
@@ -70,5 +71,5 @@ func (s *Server) undrainNode(w http.ResponseWriter, r *http.Request) {
 // DrainNodeAbandoningData is DrainNode that also moves the containers whose volumes have no scope,
 // without their data.
 func (c *Client) DrainNodeAbandoningData(ctx context.Context, id string, within time.Duration) error {
-	return c.call(ctx, http.MethodPost, "/v1/nodes/"+url.PathEscape(id)+"/drain", drainRequest{within.Milliseconds(), true}, nil)
+	return c.call(ctx, http.MethodPost, "/v1/nodes/"+url.PathEscape(id)+"/drain", DrainRequest{within.Milliseconds(), true}, nil)
 }

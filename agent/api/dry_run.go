@@ -50,8 +50,8 @@ func (s *Server) putCommand(r *http.Request, spec appspec.Spec, image fsm.Image,
 	return c
 }
 
-// checkSize refuses a command that does not fit into the log.
-func checkSize(c fsm.PutService) error {
+// CheckServiceSize refuses a command that does not fit into the log.
+func CheckServiceSize(c fsm.PutService) error {
 	if _, err := fsm.Encode(0, c); err != nil {
 		body, _ := json.Marshal(c) // Encode has marshalled it already
 		return fmt.Errorf("%w: the service is %d bytes as JSON, and the limit is %d including orch's own fields: move large values of env and files into the image or a volume",
@@ -62,7 +62,7 @@ func checkSize(c fsm.PutService) error {
 
 // dryRun performs the checks of a proposal and applies c to a copy of the state.
 func (s *Server) dryRun(ctx context.Context, v *fsm.State, c fsm.PutService) error {
-	if err := checkSize(c); err != nil {
+	if err := CheckServiceSize(c); err != nil {
 		return err
 	}
 	if err := s.backend.Upgrader.Understood(ctx, c); err != nil {
@@ -72,15 +72,15 @@ func (s *Server) dryRun(ctx context.Context, v *fsm.State, c fsm.PutService) err
 	return cmp.Or(s.wholeView().CheckLimits(c), err) // a scoped user's view lacks the other projects
 }
 
-// checkedSpec is one service in the body of POST /v1/check. Query has the parameters of a plan.
-type checkedSpec struct {
+// CheckedSpec is one service in the body of POST /v1/check. Query has the parameters of a plan.
+type CheckedSpec struct {
 	Spec  appspec.Spec `json:"spec"`
 	Query string       `json:"query,omitempty"`
 }
 
 // checkTogether applies specs in order to a copy of the state. It finds conflicts between them,
 // which their individual plans cannot detect.
-func (s *Server) checkTogether(w http.ResponseWriter, r *http.Request, list specList[checkedSpec]) {
+func (s *Server) checkTogether(w http.ResponseWriter, r *http.Request, list specList[CheckedSpec]) {
 	if err := s.checkScope(r.Context(), func(a scope.Access) error { return checkScopedSpecs(a, list) }); err != nil {
 		writeError(w, err)
 		return
@@ -90,7 +90,7 @@ func (s *Server) checkTogether(w http.ResponseWriter, r *http.Request, list spec
 	v := before
 	var commands []fsm.Command
 	for _, item := range list {
-		spec, err := item.normalize(v)
+		spec, err := normalizeCheckedSpec(item, v)
 		if err == nil {
 			c := plan.SpecCommand(v, spec)
 			c.By = s.callerName(r)
@@ -107,14 +107,14 @@ func (s *Server) checkTogether(w http.ResponseWriter, r *http.Request, list spec
 		}
 	}
 
-	result := checkResult{before.BackupLosses(plan.StateWithout(v, distinct(r.URL.Query()["remove"])))}
+	result := CheckResult{before.BackupLosses(plan.StateWithout(v, distinct(r.URL.Query()["remove"])))}
 	reply(w, result, s.wholeView().CheckLimits(commands...))
 }
 
 // maxCheckedVolumes limits the volumes in a scoped user's check, because each is compared with all others.
 const maxCheckedVolumes = 1024
 
-func checkScopedSpecs(a scope.Access, list []checkedSpec) error {
+func checkScopedSpecs(a scope.Access, list []CheckedSpec) error {
 	volumes := 0
 	for _, item := range list {
 		if err := a.CheckProject(item.Spec.Project); err != nil {
@@ -123,7 +123,7 @@ func checkScopedSpecs(a scope.Access, list []checkedSpec) error {
 		volumes += len(item.Spec.Volumes)
 	}
 	if volumes > maxCheckedVolumes {
-		return badRequestf("volumes: expected at most %d in all services, got %d: apply fewer services at once",
+		return BadRequestf("volumes: expected at most %d in all services, got %d: apply fewer services at once",
 			maxCheckedVolumes, volumes)
 	}
 	return nil
@@ -132,18 +132,18 @@ func checkScopedSpecs(a scope.Access, list []checkedSpec) error {
 // padding stands for what a client has left out of a spec, which counts against the limits.
 var padding = strings.Repeat("x", fsm.MaxCommand)
 
-func (c checkedSpec) normalize(v *fsm.State) (appspec.Spec, error) {
+func normalizeCheckedSpec(c CheckedSpec, v *fsm.State) (appspec.Spec, error) {
 	query, err := url.ParseQuery(c.Query)
 	if err != nil {
 		return c.Spec, fmt.Errorf("%w: invalid query: %w", ErrBadRequest, err)
 	}
-	c.Spec.Source = decodeSource(query)
+	c.Spec.Source = DecodeSource(query)
 	spec, err := validSpec(c.Spec)
 	if err != nil {
 		return spec, err
 	}
 	if v.AtLevel() < fsm.VolumeLevel {
-		spec = withoutScopes(spec, v.AtLevel()) // as the client will send it
+		spec = WithoutScopes(spec, v.AtLevel()) // as the client will send it
 	}
 	if omitted, _ := strconv.Atoi(query.Get("omitted")); omitted > len(`"env":{"_":""},`) {
 		spec.Env = map[string]string{"_": padding[:min(omitted, len(padding))-len(`"env":{"_":""},`)]}
@@ -151,7 +151,7 @@ func (c checkedSpec) normalize(v *fsm.State) (appspec.Spec, error) {
 	return spec, nil
 }
 
-// checkResult is the response to POST /v1/check.
-type checkResult struct {
+// CheckResult is the response to POST /v1/check.
+type CheckResult struct {
 	BackupLosses []string `json:"backup_losses,omitempty"`
 }

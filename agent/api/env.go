@@ -137,11 +137,11 @@ type EnvChange struct {
 	Absent bool `json:"absent,omitempty"`
 }
 
-func (req EnvRequest) names() []string {
+func requestedNames(req EnvRequest) []string {
 	return slices.Concat(slices.Sorted(maps.Keys(req.Set)), req.Unset)
 }
 
-func (req EnvRequest) validate() error {
+func validateEnvRequest(req EnvRequest) error {
 	count := len(req.Set) + len(req.Unset)
 	if max(count, len(req.Replaces)) > maxEnvNames || len(req.Services) > fsm.MaxServiceAddress {
 		return fmt.Errorf("%w: expected at most %d variables and %d services, got %d and %d", ErrTooLarge,
@@ -154,12 +154,12 @@ func (req EnvRequest) validate() error {
 	if len(req.Services) == 0 || (count == 0 && req.From == "") {
 		return fmt.Errorf("%w: expected services, and variables in set or unset", ErrBadRequest)
 	}
-	if req.attaches() && (len(req.Set) != 1 || len(req.Unset) > 0) {
+	if isAttachment(req) && (len(req.Set) != 1 || len(req.Unset) > 0) {
 		return fmt.Errorf("%w: an attachment needs exactly one variable in set, and none in unset", ErrBadRequest)
 	}
 
 	isInvalid := func(r rune) bool { return r == '=' || unicode.IsSpace(r) || !unicode.IsPrint(r) }
-	for _, name := range req.names() {
+	for _, name := range requestedNames(req) {
 		value, isSet := req.Set[name]
 		switch {
 		case name == "" || strings.ContainsFunc(name, isInvalid):
@@ -179,12 +179,12 @@ func (req EnvRequest) validate() error {
 	return fsm.CheckAttachment(req.Attachment)
 }
 
-func (req EnvRequest) attaches() bool { return req.Attachment != appspec.Attachment{} }
+func isAttachment(req EnvRequest) bool { return req.Attachment != appspec.Attachment{} }
 
 // newAttachments returns what a request changes in the attachments of a spec. It refuses to replace a value that
 // may be the URL of another database.
 func (s *Server) newAttachments(spec appspec.Spec, req EnvRequest) (map[string]appspec.Attachment, error) {
-	name := req.names()[0]
+	name := requestedNames(req)[0]
 	plain, err := s.backend.Unsealer.Unseal(spec)
 	value, attached := plain.Environment()[name], spec.EnvSet[name].Attachment
 	isSameDatabase := attached.Database == req.Attachment.Database || value == req.Set[name] ||
@@ -215,11 +215,11 @@ func (s *Server) changeEnv(w http.ResponseWriter, r *http.Request, req EnvReques
 	req.Project = r.PathValue("name")
 	req.Attachment.ScopedBy = "" // only the node sets it
 
-	v, err := s.view(), req.validate()
+	v, err := s.view(), validateEnvRequest(req)
 	if v.AtLevel() < fsm.DeploymentLevel {
 		err = levelError(v, "variables that are set by command", fsm.DeploymentLevel)
 	}
-	if req.attaches() && s.scope != nil && v.AtLevel() >= fsm.IntegrityLevel {
+	if isAttachment(req) && s.scope != nil && v.AtLevel() >= fsm.IntegrityLevel {
 		req.Attachment.ScopedBy = s.callerName(r)
 	}
 	if err == nil {
@@ -264,7 +264,7 @@ func (s *Server) requestedEdits(ctx context.Context, v *fsm.State, req EnvReques
 
 	for _, name := range slices.Sorted(maps.Keys(holders)) {
 		edit.holder = holders[name]
-		if req.attaches() {
+		if isAttachment(req) {
 			if edit.attachments, err = s.newAttachments(edit.holder.spec(), req); err != nil {
 				return nil, err
 			}
@@ -294,7 +294,7 @@ func (s *Server) copyEdit(ctx context.Context, v *fsm.State, req EnvRequest, to 
 	}
 
 	if len(source.EnvSet) == 0 {
-		return envEdit{}, badRequestf("service %.80q has no variables to copy: 'orchctl env ls' lists them", req.From)
+		return envEdit{}, BadRequestf("service %.80q has no variables to copy: 'orchctl env ls' lists them", req.From)
 	}
 
 	return s.editFrom(source)

@@ -130,7 +130,7 @@ func (s *Server) editedSpec(ctx context.Context, v *fsm.State, edit envEdit) (ap
 
 	spec, err := seal(ctx, spec)
 	if err == nil {
-		err = cmp.Or(checkSize(fsm.PutService{Spec: spec}), v.CheckNoDataRollback(spec.Project))
+		err = cmp.Or(CheckServiceSize(fsm.PutService{Spec: spec}), v.CheckNoDataRollback(spec.Project))
 	}
 	if err != nil {
 		return spec, err

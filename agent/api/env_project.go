@@ -75,11 +75,12 @@ type EnvRollback struct {
 	Databases []string `json:"databases,omitempty"`
 }
 
-type envRollbackRequest struct {
+// EnvRollbackRequest is the body of Client.RollBackEnv.
+type EnvRollbackRequest struct {
 	Why string `json:"why,omitempty"`
 }
 
-func (s *Server) rollBackEnv(w http.ResponseWriter, r *http.Request, req envRollbackRequest) {
+func (s *Server) rollBackEnv(w http.ResponseWriter, r *http.Request, req EnvRollbackRequest) {
 	v := s.view()
 	undo, exists := v.EnvUndo(r.PathValue("name"))
 	if !exists {
@@ -146,7 +147,7 @@ func describeUndo(undo fsm.EnvUndo) EnvRollback {
 
 // RollBackEnv returns the values that the last change of a project's variables has replaced.
 func (c *Client) RollBackEnv(ctx context.Context, project, why string) (result EnvRollback, err error) {
-	err = c.call(ctx, http.MethodPost, projectPath(project)+"/env/rollback", envRollbackRequest{why}, &result)
+	err = c.call(ctx, http.MethodPost, projectPath(project)+"/env/rollback", EnvRollbackRequest{why}, &result)
 	return result, err
 }
 
@@ -161,7 +162,7 @@ func (c *Client) DropKeptEnv(ctx context.Context, project string) error {
 
 func (s *Server) restoreKeptEnv(w http.ResponseWriter, r *http.Request, saved fsm.KeptEnv) {
 	saved.Project = r.PathValue("name")
-	err := EnvRequest{Services: []string{saved.Service}, Set: saved.Spec().Environment()}.validate()
+	err := validateEnvRequest(EnvRequest{Services: []string{saved.Service}, Set: saved.Spec().Environment()})
 	for _, name := range saved.Names() {
 		if err == nil {
 			err = fsm.CheckAttachment(saved.Variables[name].Attachment)

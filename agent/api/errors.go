@@ -118,7 +118,7 @@ var errorCodes = []struct {
 
 // writeError writes err as a JSON error response.
 func writeError(w http.ResponseWriter, err error) {
-	e, status := toAPIError(err)
+	e, status := EncodeError(err)
 	if errors.Is(err, ErrNoLeader) {
 		w.Header().Set("Retry-After", "1")
 	}
@@ -132,8 +132,8 @@ var categoryErrors = []error{
 	fsm.ErrVolumeConflict, fsm.ErrVolumeAmbiguous, fsm.ErrProjectConflict, fsm.ErrLimit,
 }
 
-// userMessage returns the text of err without the prefixes of categoryErrors.
-func userMessage(err error) string {
+// UserMessage returns the text of err without the prefixes of categoryErrors.
+func UserMessage(err error) string {
 	message := err.Error()
 	for _, category := range categoryErrors {
 		if errors.Is(err, category) {
@@ -146,9 +146,9 @@ func userMessage(err error) string {
 	return message
 }
 
-// badRequestf returns an ErrBadRequest for checks that also run in the client, where the message
-// does not pass through userMessage.
-func badRequestf(format string, args ...any) error {
+// BadRequestf returns an ErrBadRequest for checks that also run in the client, where the message
+// does not pass through UserMessage.
+func BadRequestf(format string, args ...any) error {
 	return &Error{"bad_request", fmt.Sprintf(format, args...)}
 }
 
@@ -158,9 +158,9 @@ func levelError(v *fsm.State, feature string, level int) error {
 		fsm.ErrLevel, feature, level, v.AtLevel())
 }
 
-// toAPIError converts err to an error response and its HTTP status.
-func toAPIError(err error) (e *Error, status int) {
-	e = &Error{"internal", userMessage(err)}
+// EncodeError converts err to an error response and its HTTP status.
+func EncodeError(err error) (e *Error, status int) {
+	e = &Error{"internal", UserMessage(err)}
 	status = http.StatusInternalServerError
 
 	hint := "see the orchd log on this node for details"
@@ -192,8 +192,8 @@ func writeJSON(w http.ResponseWriter, status int, body any) {
 	json.NewEncoder(w).Encode(body) // fails only if the client has disconnected
 }
 
-// decodeError parses a response written by writeError.
-func decodeError(status int, body []byte) error {
+// DecodeError parses a response written by writeError.
+func DecodeError(status int, body []byte) error {
 	var b struct {
 		Error *Error `json:"error"`
 	}

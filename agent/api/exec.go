@@ -44,8 +44,8 @@ func (r ExecRequest) route() string {
 	return "/v1/exec"
 }
 
-// program returns the part of the command that is safe to log. Arguments may contain secrets.
-func (r ExecRequest) program() string {
+// programOf returns the part of the command that is safe to log. Arguments may contain secrets.
+func programOf(r ExecRequest) string {
 	if len(r.Command) == 0 {
 		return ""
 	}
@@ -69,8 +69,8 @@ type ExecStreams struct {
 	Resized  <-chan ExecSize
 }
 
-// execMessage is a control message, sent as WebSocket text. Data is sent as binary messages.
-type execMessage struct {
+// ExecMessage is a control message, sent as WebSocket text. Data is sent as binary messages.
+type ExecMessage struct {
 	Order *ExecRequest `json:"order,omitempty"` // first message from the client
 	// OrderAs replaces Order if it names a user.
 	OrderAs *ExecRequest `json:"order_as,omitempty"`
@@ -83,8 +83,8 @@ type execMessage struct {
 }
 
 const (
-	// maxExecMessage limits a message, in bytes. io.Copy writes 32 KiB at a time.
-	maxExecMessage = 64 << 10
+	// MaxExecMessage limits a message, in bytes. io.Copy writes 32 KiB at a time.
+	MaxExecMessage = 64 << 10
 	// maxArgumentBytes limits the size of a command to what every kernel accepts.
 	maxArgumentBytes = 32 << 10
 )
@@ -120,11 +120,11 @@ func (s *Server) serveExec(w http.ResponseWriter, r *http.Request, target execTa
 	}
 	defer c.CloseNow()
 
-	c.SetReadLimit(maxExecMessage)
+	c.SetReadLimit(MaxExecMessage)
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 
-	var first execMessage
+	var first ExecMessage
 	if kind, b, err := c.Read(ctx); err == nil && kind == websocket.MessageText && json.Unmarshal(b, &first) == nil {
 		first.Order = cmp.Or(first.Order, first.OrderAs, first.OrderAt)
 	} else {
@@ -138,9 +138,9 @@ func (s *Server) serveExec(w http.ResponseWriter, r *http.Request, target execTa
 	}
 
 	first.Order.Own = target == oneOffContainer
-	out := &execWriter{ctx: ctx, c: c}
+	out := NewExecWriter(ctx, c)
 	resized := make(chan ExecSize, 1)
-	streams := ExecStreams{Out: out.stream(1), Err: out.stream(2), Resized: resized}
+	streams := ExecStreams{Out: out.Stream(1), Err: out.Stream(2), Resized: resized}
 	in, feed := io.Pipe()
 	if first.Order.Input {
 		streams.In = in
@@ -156,9 +156,9 @@ func (s *Server) serveExec(w http.ResponseWriter, r *http.Request, target execTa
 	}()
 
 	s.log.Info("running command", "by", s.callerName(r), "service", first.Order.Service, "number", first.Order.Number, "program",
-		first.Order.program(), "user", first.Order.User)
+		programOf(*first.Order), "user", first.Order.User)
 
-	audit, detail := auditOf(r), first.Order.program()
+	audit, detail := auditOf(r), programOf(*first.Order)
 	if first.Order.User != "" {
 		detail = "user=" + first.Order.User + " " + detail
 	}
@@ -172,16 +172,16 @@ func (s *Server) serveExec(w http.ResponseWriter, r *http.Request, target execTa
 		code, err = s.execInScope(ctx, *first.Order, streams)
 	}
 
-	last := execMessage{Code: &code}
+	last := ExecMessage{Code: &code}
 	if err != nil {
-		last = execMessage{}
-		last.Error, _ = toAPIError(err)
+		last = ExecMessage{}
+		last.Error, _ = EncodeError(err)
 	}
 	audit.entry.ExitCode = last.Code
 	audit.end(err)
 	in.Close()
 
-	if out.sendMessage(last) == nil {
+	if out.Send(last) == nil {
 		c.Close(websocket.StatusNormalClosure, "")
 	}
 
@@ -204,7 +204,7 @@ func (s *Server) checkRun(o ExecRequest) error {
 	case v.AtLevel() < fsm.DeploymentLevel:
 		err = levelError(v, "commands with --revision", fsm.DeploymentLevel)
 	case i >= 0 && v.ImageLost(sv.Revisions[i]):
-		err = badRequestf("no node has image %s of revision %d any more: choose another from 'orchctl history %s'",
+		err = BadRequestf("no node has image %s of revision %d any more: choose another from 'orchctl history %s'",
 			sv.Revisions[i].Spec.Image, o.Revision, sv.Name)
 	case o.Revision != sv.Newest().Number:
 		_, err = plan.Rollback(s.view(), sv, o.Revision, specfile.AllowedPrefixes)
@@ -225,7 +225,7 @@ func receiveInput(ctx context.Context, c *websocket.Conn, feed *io.PipeWriter, r
 			continue
 		}
 
-		var w execMessage
+		var w ExecMessage
 		if json.Unmarshal(b, &w) != nil {
 			return
 		}
@@ -243,13 +243,19 @@ func receiveInput(ctx context.Context, c *websocket.Conn, feed *io.PipeWriter, r
 	}
 }
 
-// execWriter writes messages to the other end of the WebSocket.
-type execWriter struct {
+// ExecWriter writes messages to the other end of the WebSocket.
+type ExecWriter struct {
 	ctx context.Context
 	c   *websocket.Conn
 }
 
-func (e *execWriter) sendMessage(w execMessage) error {
+// NewExecWriter returns a writer whose writes end when ctx is done.
+func NewExecWriter(ctx context.Context, c *websocket.Conn) *ExecWriter {
+	return &ExecWriter{ctx: ctx, c: c}
+}
+
+// Send writes a control message.
+func (e *ExecWriter) Send(w ExecMessage) error {
 	b, err := json.Marshal(w)
 	if err != nil {
 		return err
@@ -257,11 +263,11 @@ func (e *execWriter) sendMessage(w execMessage) error {
 	return e.c.Write(e.ctx, websocket.MessageText, b)
 }
 
-// stream returns a writer that prefixes each message with the stream number, unless that is 0.
-func (e *execWriter) stream(number byte) io.Writer {
+// Stream returns a writer that prefixes each message with the stream number, unless that is 0.
+func (e *ExecWriter) Stream(number byte) io.Writer {
 	return writerFunc(func(b []byte) (int, error) {
 		for rest := b; len(rest) > 0; {
-			n := min(len(rest), maxExecMessage/2)
+			n := min(len(rest), MaxExecMessage/2)
 			message := rest[:n]
 			if number != 0 {
 				message = append([]byte{number}, message...)
@@ -277,15 +283,15 @@ func (e *execWriter) stream(number byte) io.Writer {
 
 // sendInput sends the input, and announces its end only if all of it was read. It returns only read
 // errors. Sending fails when the command has exited, which the caller detects separately.
-func (e *execWriter) sendInput(in io.Reader) error {
-	buffer, to := make([]byte, maxExecMessage/2), e.stream(0)
+func (e *ExecWriter) sendInput(in io.Reader) error {
+	buffer, to := make([]byte, MaxExecMessage/2), e.Stream(0)
 	for {
 		n, err := in.Read(buffer)
 		if _, sendErr := to.Write(buffer[:n]); sendErr != nil {
 			return nil
 		}
 		if err == io.EOF {
-			e.sendMessage(execMessage{End: true})
+			e.Send(ExecMessage{End: true})
 			return nil
 		}
 		if err != nil {
@@ -309,23 +315,23 @@ func (c *Client) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (
 	if err != nil {
 		if resp != nil && resp.Body != nil {
 			b, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorSize))
-			return 0, decodeError(resp.StatusCode, b)
+			return 0, DecodeError(resp.StatusCode, b)
 		}
 		return 0, fmt.Errorf("%w from %s: %w: is orchd running there?", ErrUnreachable, c.name, err)
 	}
 	defer conn.CloseNow()
 
-	conn.SetReadLimit(maxExecMessage)
-	out := &execWriter{ctx: ctx, c: conn}
+	conn.SetReadLimit(MaxExecMessage)
+	out := NewExecWriter(ctx, conn)
 	o.Input = streams.In != nil
 
-	first := execMessage{Order: &o}
+	first := ExecMessage{Order: &o}
 	if o.Revision != 0 {
-		first = execMessage{OrderAt: &o}
+		first = ExecMessage{OrderAt: &o}
 	} else if o.User != "" {
-		first = execMessage{OrderAs: &o}
+		first = ExecMessage{OrderAs: &o}
 	}
-	if err := out.sendMessage(first); err != nil {
+	if err := out.Send(first); err != nil {
 		return 0, err
 	}
 
@@ -346,7 +352,7 @@ func (c *Client) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (
 				if !ok {
 					return
 				}
-				out.sendMessage(execMessage{Size: &size})
+				out.Send(ExecMessage{Size: &size})
 			}
 		}
 	}()
@@ -371,7 +377,7 @@ func (c *Client) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (
 			continue
 		}
 
-		var w execMessage
+		var w ExecMessage
 		switch err := json.Unmarshal(b, &w); {
 		case err != nil:
 			return 0, err
@@ -392,12 +398,12 @@ func (r ExecRequest) Check() error {
 	}
 	switch {
 	case len(r.Command) == 0 || r.Command[0] == "":
-		return badRequestf("no command given: name a program, for example 'orchctl %s %s -- ls /'",
+		return BadRequestf("no command given: name a program, for example 'orchctl %s %s -- ls /'",
 			strings.TrimPrefix(r.route(), "/v1/"), r.Service)
 	case r.Revision != 0 && !r.Own:
-		return badRequestf("revision %d needs a new container: use 'orchctl run'", r.Revision)
+		return BadRequestf("revision %d needs a new container: use 'orchctl run'", r.Revision)
 	case size > maxArgumentBytes:
-		return badRequestf("the command is %d bytes long, and the limit is %d: pass the rest on standard input", size, maxArgumentBytes)
+		return BadRequestf("the command is %d bytes long, and the limit is %d: pass the rest on standard input", size, maxArgumentBytes)
 	}
 	return nil
 }

@@ -29,7 +29,7 @@ func (r inputRecorder) Exec(ctx context.Context, o ExecRequest, streams ExecStre
 }
 
 func ignoreErrors(w io.Writer) io.Writer {
-	return writerFunc(func(b []byte) (int, error) { w.Write(b); return len(b), nil })
+	return writeFunc(func(b []byte) (int, error) { w.Write(b); return len(b), nil })
 }
 
 func TestOnlyCompleteInputEndsWithEOF(t *testing.T) {
@@ -47,7 +47,7 @@ func TestOnlyCompleteInputEndsWithEOF(t *testing.T) {
 		for _, fault := range []string{"connection", "read"} {
 			ctx, disconnect := context.WithCancel(t.Context())
 			rest, feed := io.Pipe()
-			fail := writerFunc(func(b []byte) (int, error) {
+			fail := writeFunc(func(b []byte) (int, error) {
 				if fault == "connection" {
 					disconnect()
 				} else {

@@ -76,7 +76,7 @@ func TestExecIsCanceledWhenClientDisconnects(t *testing.T) {
 	n := &fakeNode{Store: fsm.NewStore(), isLeader: true, execCanceled: make(chan struct{})}
 	c := serve(t, n)
 	ctx, disconnect := context.WithCancel(t.Context())
-	onOutput := writerFunc(func(b []byte) (int, error) { disconnect(); return len(b), nil })
+	onOutput := writeFunc(func(b []byte) (int, error) { disconnect(); return len(b), nil })
 	if _, err := c.Exec(ctx, ExecRequest{Service: "acts", Command: []string{"wait"}}, ExecStreams{Out: onOutput, Err: io.Discard}); err == nil {
 		t.Error("Exec succeeded, want an error after the disconnect")
 	}

@@ -46,8 +46,8 @@ var forwardRoutes = []route{
 func (s *Server) forward(w http.ResponseWriter, r *http.Request) {
 	to, err := parseContainerPort(r)
 	to.Service = r.PathValue("name")
-	if err == nil && r.Header.Get("Upgrade") != portProtocol {
-		err = fmt.Errorf("%w: invalid Upgrade header %.40q: expected %s", ErrBadRequest, r.Header.Get("Upgrade"), portProtocol)
+	if err == nil && r.Header.Get("Upgrade") != PortProtocol {
+		err = fmt.Errorf("%w: invalid Upgrade header %.40q: expected %s", ErrBadRequest, r.Header.Get("Upgrade"), PortProtocol)
 	}
 	if err == nil && s.backend.Previews != nil {
 		var end func()
@@ -62,7 +62,7 @@ func (s *Server) forward(w http.ResponseWriter, r *http.Request) {
 		container, err = s.dialAfterPause(r.Context(), to)
 	}
 	if errors.Is(err, ErrPortClosed) {
-		writeJSON(w, http.StatusBadGateway, map[string]*Error{"error": {codePortClosed, err.Error()}})
+		writeJSON(w, http.StatusBadGateway, map[string]*Error{"error": {CodePortClosed, err.Error()}})
 		return
 	} else if err != nil {
 		writeError(w, err)
@@ -208,5 +208,5 @@ func JoinStreams(ctx context.Context, a, b PortStream) {
 // Forward connects to a port of a service's container; number 0 selects one. ctx bounds only the request.
 func (c *Client) Forward(ctx context.Context, service string, number, port int) (PortStream, error) {
 	path := fmt.Sprintf("/v1/services/%s/forward?number=%d&port=%d", url.PathEscape(service), number, port)
-	return openStream[PortStream](ctx, c, path, portProtocol)
+	return openStream[PortStream](ctx, c, path, PortProtocol)
 }

@@ -37,7 +37,7 @@ var statusRoutes = []route{
 }
 
 func (s *Server) status(w http.ResponseWriter, r *http.Request) {
-	status := displayStatus(s.backend.Status.Status(r.Context()))
+	status := DisplayStatus(s.backend.Status.Status(r.Context()))
 	status = filterOf(r, s.view()).status(status)
 	expiring := s.bundleNotes(r)
 	status.CodedNotes = append(fsm.NewNotes("bundle-expires", nil, expiring...), status.CodedNotes...)
@@ -46,7 +46,7 @@ func (s *Server) status(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) nodes(w http.ResponseWriter, r *http.Request) {
-	writeJSON(w, http.StatusOK, displayStatus(s.backend.Status.Status(r.Context())).Nodes)
+	writeJSON(w, http.StatusOK, DisplayStatus(s.backend.Status.Status(r.Context())).Nodes)
 }
 
 // report serves this node's own state. With committed=1 the node must be the leader, and first
@@ -170,7 +170,7 @@ func (s *Server) crashLogs(w http.ResponseWriter, r *http.Request) {
 	}
 	logs, err := s.backend.Logs.CrashLogs(r.Context(), q)
 	for i, l := range logs {
-		logs[i].How = displayRowReason(l.How)
+		logs[i].How = DisplayRowReason(l.How)
 	}
 	reply(w, s.ownCrashLogs(logs), err)
 }
@@ -245,8 +245,8 @@ func (s *Server) transfer(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	ctx := withHop(r)
-	if hopCount(ctx) > 1 { // the forwarding node does the retrying
+	ctx := WithHop(r)
+	if HopCount(ctx) > 1 { // the forwarding node does the retrying
 		reply(w, struct{}{}, s.backend.Quorum.Transfer(ctx, body.To, ""))
 		return
 	}

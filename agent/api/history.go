@@ -27,13 +27,13 @@ type RevisionInfo struct {
 	RevisionProgress
 }
 
-// History returns the revisions of a service, newest first.
-func History(v *fsm.State, sv fsm.Service) []RevisionInfo {
+// revisionHistory returns the revisions of a service, newest first.
+func revisionHistory(v *fsm.State, sv fsm.Service) []RevisionInfo {
 	out := make([]RevisionInfo, 0, len(sv.Revisions))
 	for i, r := range sv.Revisions {
 		info := RevisionInfo{
-			Revision: r.Number, Build: r.Build, Image: r.Spec.Image, At: time.UnixMilli(r.At).UTC(), By: r.By, Why: displayWhy(r),
-			From: r.From, Outcome: r.Outcome, Reason: displayRowReason(r.Reason), Changes: []Change{}, Responses: responsesOf(r),
+			Revision: r.Number, Build: r.Build, Image: r.Spec.Image, At: time.UnixMilli(r.At).UTC(), By: r.By, Why: DisplayWhy(r),
+			From: r.From, Outcome: r.Outcome, Reason: DisplayRowReason(r.Reason), Changes: []Change{}, Responses: responsesOf(r),
 		}
 		info.RevisionProgress = progressOf(v, sv, r)
 		info.Lost = v.ImageLost(r)

@@ -29,9 +29,9 @@ type ImageChecker interface {
 func (s *Server) checkImages(w http.ResponseWriter, r *http.Request, c ImageCheck) {
 	switch {
 	case s.backend.ImageChecker == nil:
-		writeError(w, badRequestf("this node cannot check images"))
+		writeError(w, BadRequestf("this node cannot check images"))
 	case len(c.Keys) > maxCheckedImages:
-		writeError(w, badRequestf("keys: expected at most %d, got %d", maxCheckedImages, len(c.Keys)))
+		writeError(w, BadRequestf("keys: expected at most %d, got %d", maxCheckedImages, len(c.Keys)))
 	default:
 		has, err := s.backend.ImageChecker.CheckImages(r.Context(), c)
 		reply(w, has, err)

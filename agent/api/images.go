@@ -33,11 +33,11 @@ type ResolvedImage struct {
 	// PushAdvice says how to provide an image that is Missing.
 	PushAdvice string
 
-	kept bool // Note says that this is the running image, in place of a rolled-back one
+	Kept bool // Note says that this is the running image, in place of a rolled-back one
 }
 
-func (i ResolvedImage) notes() []fsm.CodedNote {
-	if i.kept {
+func imageNotes(i ResolvedImage) []fsm.CodedNote {
+	if i.Kept {
 		return fsm.NewNotes(fsm.CauseImageKept, nil, i.Note)
 	}
 	return append(fsm.NewNotes("image-lookup", nil, i.Note), fsm.NewNotes(fsm.CauseImageMissing, nil, i.PushAdvice)...)
@@ -101,8 +101,8 @@ type ImageCopy struct {
 	Reason string `json:"reason"`
 }
 
-// Images lists the cluster's images, sorted by name.
-func Images(v *fsm.State) []ImageInfo {
+// imageInfos lists the cluster's images, sorted by name.
+func imageInfos(v *fsm.State) []ImageInfo {
 	out, wanted := []ImageInfo{}, v.WantedImages()
 	needed := v.NeededImages()
 	for _, i := range v.Images {
@@ -161,7 +161,7 @@ var imageRoutes = []route{
 }
 
 func (s *Server) listRegistries(w http.ResponseWriter, _ *http.Request) {
-	writeJSON(w, http.StatusOK, Registries(s.view()))
+	writeJSON(w, http.StatusOK, registryInfos(s.view()))
 }
 
 func (s *Server) describeImage(w http.ResponseWriter, r *http.Request) {
@@ -179,7 +179,7 @@ const imageSizesTimeout = 2 * time.Second
 
 // listImages lists the images in the state. With sizes=1 it also queries the container engine.
 func (s *Server) listImages(w http.ResponseWriter, r *http.Request) {
-	list, filter := Images(s.view()), filterOf(r, s.view())
+	list, filter := imageInfos(s.view()), filterOf(r, s.view())
 	for i := range list {
 		list[i].Services = slices.DeleteFunc(list[i].Services, func(revision string) bool {
 			service, _, _ := strings.Cut(revision, " ")
@@ -303,7 +303,7 @@ func (s *Server) pushImage(w http.ResponseWriter, r *http.Request, o ImageOffer)
 // With project, it keeps those that anybody else has pushed.
 func (s *Server) pruneImages(w http.ResponseWriter, r *http.Request) {
 	v, project := s.view(), r.URL.Query().Get("project")
-	unused := slices.DeleteFunc(Images(v), func(i ImageInfo) bool {
+	unused := slices.DeleteFunc(imageInfos(v), func(i ImageInfo) bool {
 		kept, _ := v.Image(i.Key)
 		pushedByOthers := len(kept.Pushed) > 0 || !slices.Equal(i.Projects, []string{project})
 		return len(i.Services) > 0 || (project != "" && pushedByOthers)

@@ -96,7 +96,7 @@ func jobInfo(sv fsm.Service, name string) JobInfo {
 	}
 	for _, run := range state.Runs {
 		info.Runs = append(info.Runs, JobRunInfo{ID: run.ID, Node: run.Node, Revision: run.Revision, Status: run.Status,
-			Reason: displayRowReason(run.Reason), Request: run.Request, Started: time.UnixMilli(run.At).UTC(), DurationMS: max(0, run.Ended-run.Began)})
+			Reason: DisplayRowReason(run.Reason), Request: run.Request, Started: time.UnixMilli(run.At).UTC(), DurationMS: max(0, run.Ended-run.Began)})
 	}
 	return info
 }

@@ -16,8 +16,8 @@ import (
 // streamFlushDelay is how long an item of a stream may wait for others to fill a packet.
 const streamFlushDelay = 20 * time.Millisecond
 
-// streamEnd is the last line of a stream that has failed after it began.
-type streamEnd struct {
+// StreamEnd is the last line of a stream that has failed after it began.
+type StreamEnd struct {
 	Error *Error `json:"error"`
 }
 
@@ -56,8 +56,8 @@ func streamJSON[T any](w http.ResponseWriter, produce func(emit func(T) error) e
 	if err != nil && !started {
 		writeError(w, err)
 	} else if err != nil {
-		e, _ := toAPIError(err)
-		encoder.Encode(streamEnd{e}) // fails only if the client has disconnected
+		e, _ := EncodeError(err)
+		encoder.Encode(StreamEnd{e}) // fails only if the client has disconnected
 	}
 }
 
@@ -80,7 +80,7 @@ func requestJSONStream[T any](ctx context.Context, c *Client, method, path strin
 		}
 
 		var item T
-		var end streamEnd
+		var end StreamEnd
 		if bytes.HasPrefix(line, []byte(`{"error":{`)) && json.Unmarshal(line, &end) == nil {
 			return end.Error
 		}

@@ -31,7 +31,7 @@ func errorCodeOf(s *Server, pattern string) string {
 	method, path, _ := strings.Cut(regexp.MustCompile(`\{\w+\}`).ReplaceAllString(pattern, "shop"), " ")
 	w := httptest.NewRecorder()
 	s.routes().ServeHTTP(w, httptest.NewRequest(method, path, strings.NewReader("{}")))
-	if e, ok := decodeError(w.Code, w.Body.Bytes()).(*Error); ok {
+	if e, ok := DecodeError(w.Code, w.Body.Bytes()).(*Error); ok {
 		return e.Code
 	}
 	return ""

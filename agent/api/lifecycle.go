@@ -25,7 +25,7 @@ func (s *Server) ps(w http.ResponseWriter, r *http.Request) {
 	rows := RowsAt(v, s.now())
 	s.markUnleased(v, rows)
 	if r.URL.Query().Get("all") == "1" {
-		rows = withUnscheduled(v, rows, s.unplacedRows(v))
+		rows = WithUnscheduled(v, rows, s.unplacedRows(v))
 	}
 	writeJSON(w, http.StatusOK, filterOf(r, v).rows(rows))
 }
@@ -35,11 +35,12 @@ func (c *Client) PSAll(ctx context.Context) (rows []Row, err error) {
 	return rows, c.call(ctx, http.MethodGet, "/v1/ps?all=1", nil, &rows)
 }
 
-func withUnscheduled(v *fsm.State, rows []Row, unplaced map[string]fsm.Container) []Row {
+// WithUnscheduled adds the containers that have no row: finished ones, and the first of each service that waits.
+func WithUnscheduled(v *fsm.State, rows []Row, unplaced map[string]fsm.Container) []Row {
 	for _, sv := range v.Services {
 		for _, f := range sv.FinishedContainers() {
 			row := Row{Service: sv.Name, Number: f.Number, Node: f.Node, Generation: f.Generation, Phase: PhaseCompleted,
-				Image: sv.Spec.Image, Reason: displayRowReason(f.Reason), Code: fsm.CauseOther, State: StateCompleted}
+				Image: sv.Spec.Image, Reason: DisplayRowReason(f.Reason), Code: fsm.CauseOther, State: StateCompleted}
 			if f.Failed {
 				row.Phase = PhaseFailed
 				row.State = StateFailed
@@ -69,7 +70,7 @@ func withUnscheduled(v *fsm.State, rows []Row, unplaced map[string]fsm.Container
 		case !placeable && sv.Newest().Outcome == fsm.Failed && sv.Task.Failed():
 			row.Phase = PhaseFailed
 			row.State = StateFailed
-			row.Reason = displayRowReason(sv.Newest().Reason) + "; " + rerunAdvice(sv.Name)
+			row.Reason = DisplayRowReason(sv.Newest().Reason) + "; " + rerunAdvice(sv.Name)
 		default:
 			row.Reason, row.Code = wait, fsm.CauseDependency
 		}
@@ -124,7 +125,7 @@ func LifecycleReason(v *fsm.State, sv fsm.Service) string {
 	case sv.Removing || sv.Stopped:
 		return ""
 	case failed:
-		return "failed: " + displayRowReason(f.Reason)
+		return "failed: " + DisplayRowReason(f.Reason)
 	case sv.Completed() && len(v.Rotation(sv.Name)) == 0:
 		return "completed"
 	case wait == "" && sv.Spec.RunOnce:
@@ -142,7 +143,7 @@ func LifecycleImpairments(v *fsm.State) (out []Impairment) {
 	for _, sv := range v.Services {
 		if f, failed := sv.FailedRun(); failed && !sv.Removing && !sv.Stopped {
 			out = append(out, Impairment{What: "service", Subject: sv.Name, Since: time.UnixMilli(f.At),
-				Reason:  fmt.Sprintf("%s/%d failed on %s: %s", sv.Name, f.Number, f.Node, displayRowReason(f.Reason)),
+				Reason:  fmt.Sprintf("%s/%d failed on %s: %s", sv.Name, f.Number, f.Node, DisplayRowReason(f.Reason)),
 				Meaning: "it is not retried; " + rerunAdvice(sv.Name)})
 		}
 		if wait, blocked := v.DependencyWait(sv); blocked {

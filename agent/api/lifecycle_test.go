@@ -22,7 +22,7 @@ func TestFinishedAndWaitingServicesAreShown(t *testing.T) {
 		service(appspec.Spec{Name: "migrate", RunOnce: true}, fsm.FinishedContainer{Build: 1, Number: 1, Node: "a", Failed: true, Reason: "exit code 3"}),
 		service(appspec.Spec{Name: "seed", RunOnce: true}, fsm.FinishedContainer{Build: 1, Number: 1, Node: "b", Reason: "exit code 0"}),
 	}}
-	rows, services := withUnscheduled(v, Rows(v), nil), Services(v, 0)
+	rows, services := WithUnscheduled(v, Rows(v), nil), Services(v, 0)
 	for i, want := range []struct {
 		phase    fsm.Phase
 		desired  int
@@ -36,7 +36,7 @@ func TestFinishedAndWaitingServicesAreShown(t *testing.T) {
 		if s := services[i]; rows[i].Phase != want.phase || s.Desired != want.desired || !strings.HasPrefix(s.ScaleReason, want.reason) {
 			t.Errorf("row = %+v, service = %+v; want %+v", rows[i], s, want)
 		}
-		if got := History(v, v.Services[i])[0].RevisionProgress; got != want.progress {
+		if got := revisionHistory(v, v.Services[i])[0].RevisionProgress; got != want.progress {
 			t.Errorf("progress of %s = %+v, want %+v", services[i].Name, got, want.progress)
 		}
 	}
@@ -61,7 +61,7 @@ func TestServiceWithoutContainersShowsWhy(t *testing.T) {
 	} {
 		v := &fsm.State{Level: fsm.ProjectLevel,
 			Services: []fsm.Service{{Name: "web", Spec: spec, Revisions: c.revisions, Task: fsm.Task{Build: 2, Phase: fsm.Stopped}}}}
-		if rows := withUnscheduled(v, nil, c.unplaced); len(rows) != 1 || rows[0].Phase != c.phase || !strings.HasPrefix(rows[0].Reason, c.reason) {
+		if rows := WithUnscheduled(v, nil, c.unplaced); len(rows) != 1 || rows[0].Phase != c.phase || !strings.HasPrefix(rows[0].Reason, c.reason) {
 			t.Errorf("rows = %+v, want one that is %s: %s", rows, c.phase, c.reason)
 		}
 	}

@@ -85,23 +85,26 @@ type LogSearcher interface {
 
 var logSourceRE = regexp.MustCompile(`^[a-z0-9][a-z0-9_.-]{0,127}(/[a-z0-9][a-z0-9_-]{0,127})?$`)
 
+// ValidLogSource reports whether a name has the form of an entry in LogSearch.Sources.
+func ValidLogSource(name string) bool { return logSourceRE.MatchString(name) }
+
 // Validate returns the first fault of the search, or nil.
 func (q LogSearch) Validate() error {
-	invalid := slices.IndexFunc(q.Sources, func(source string) bool { return !logSourceRE.MatchString(source) })
+	invalid := slices.IndexFunc(q.Sources, func(source string) bool { return !ValidLogSource(source) })
 	switch {
 	case invalid >= 0:
-		return badRequestf("invalid name %.80q: expected a service such as web, or a container such as web/1", q.Sources[invalid])
+		return BadRequestf("invalid name %.80q: expected a service such as web, or a container such as web/1", q.Sources[invalid])
 	case len(q.Sources) == 0 && q.Project == "" && !q.Requests:
-		return badRequestf("no logs were selected: name a service or a project")
+		return BadRequestf("no logs were selected: name a service or a project")
 	case q.Tail < 0 || q.Tail > MaxLogTail:
-		return badRequestf("invalid tail %d: expected 1 to %d, or 0 for all lines", q.Tail, MaxLogTail)
+		return BadRequestf("invalid tail %d: expected 1 to %d, or 0 for all lines", q.Tail, MaxLogTail)
 	case q.Follow && !q.Until.IsZero():
-		return badRequestf("a log that is followed has no end: leave out until or follow")
+		return BadRequestf("a log that is followed has no end: leave out until or follow")
 	case len(q.Grep) > maxLogPattern:
-		return badRequestf("the search pattern has %d bytes: the limit is %d", len(q.Grep), maxLogPattern)
+		return BadRequestf("the search pattern has %d bytes: the limit is %d", len(q.Grep), maxLogPattern)
 	}
 	if _, err := regexp.Compile(q.Grep); err != nil {
-		return badRequestf("invalid search pattern %.80q: %v; put a backslash before a character that is meant literally", q.Grep, err)
+		return BadRequestf("invalid search pattern %.80q: %v; put a backslash before a character that is meant literally", q.Grep, err)
 	}
 	return nil
 }

@@ -97,7 +97,7 @@ func (s *Server) listNotifyTargets(w http.ResponseWriter, _ *http.Request) {
 	n, list := s.view().Notifications, []NotifyTargetInfo{}
 	for _, t := range n.Targets {
 		info := NotifyTargetInfo{Name: t.Name, Format: t.Format, Waiting: len(n.Undelivered(t)), Dropped: t.Dropped}
-		info.DeliveredAt = timeOf(t.DeliveredAt)
+		info.DeliveredAt = TimeOf(t.DeliveredAt)
 		if t.Failure.Count > 0 {
 			info.Error, info.FailingSince = t.Failure.Reason, time.UnixMilli(t.Failure.Since).UTC()
 		}

@@ -74,7 +74,7 @@ func (s *Server) openBackup(w http.ResponseWriter, r *http.Request, req OpenBack
 		err = s.commitOpening(r.Context(), put, p)
 	}
 	reply(w, OpenedBackup{Name: put.Name, Parent: put.Parent, Project: p.Restore.Project, Node: p.Restore.Node,
-		Expires: timeOf(put.Expires), Volumes: p.Volumes, Services: p.Services, Notes: p.Notes,
+		Expires: TimeOf(put.Expires), Volumes: p.Volumes, Services: p.Services, Notes: p.Notes,
 		After: s.view().Applied}, err)
 }
 
@@ -84,9 +84,9 @@ func checkOpening(v *fsm.State, put fsm.PutPreview, req OpenBackupRequest) error
 	case v.AtLevel() < fsm.IntegrityLevel:
 		return levelError(v, "opened backups", fsm.IntegrityLevel)
 	case req.From != "" && !req.At.IsZero():
-		return badRequestf("from and at both choose the data: give one of them")
+		return BadRequestf("from and at both choose the data: give one of them")
 	case v.BackupRepository == nil:
-		return badRequestf("the cluster has no backup repository: run 'orchctl backup init REPOSITORY', " +
+		return BadRequestf("the cluster has no backup repository: run 'orchctl backup init REPOSITORY', " +
 			"or read a standby copy with 'orchctl volume restore VOLUME --as NEW'")
 	case v.IsOpenedBackup(fsm.PreviewProject(put.Parent, put.Name)):
 		return fmt.Errorf("%w: %s is already open: choose another name", fsm.ErrExists, put.Name)
@@ -201,11 +201,11 @@ func (s *Server) commitOpening(ctx context.Context, put fsm.PutPreview, p plan.O
 	return nil
 }
 
-func (s *Server) keepOpenedBackup(w http.ResponseWriter, r *http.Request, body rehearsalRequest) {
+func (s *Server) keepOpenedBackup(w http.ResponseWriter, r *http.Request, body RehearsalRequest) {
 	project, ttl := fsm.PreviewProject(r.PathValue("name"), r.PathValue("preview")), time.Duration(body.TTL)
 	switch {
 	case ttl < time.Second || ttl > MaxOpenedBackupTTL:
-		writeError(w, badRequestf("ttl: expected 1s to 24h, got %s", appspec.FormatDuration(ttl)))
+		writeError(w, BadRequestf("ttl: expected 1s to 24h, got %s", appspec.FormatDuration(ttl)))
 	case !s.view().IsOpenedBackup(project):
 		writeError(w, fmt.Errorf("%w: %.80q is not an opened backup, or has expired", fsm.ErrNoSuchProject, project))
 	case ttl > openingTTL: // more than a renewal
@@ -285,6 +285,6 @@ func (c *Client) OpenBackup(ctx context.Context, parent, name string, r OpenBack
 // KeepOpenedBackup sets how long an opened backup stays from now on.
 func (c *Client) KeepOpenedBackup(ctx context.Context, parent, name string,
 	ttl appspec.Duration) (p PreviewInfo, err error) {
-	err = c.call(ctx, http.MethodPost, openedBackupPath(parent, name)+"/keep", rehearsalRequest{ttl}, &p)
+	err = c.call(ctx, http.MethodPost, openedBackupPath(parent, name)+"/keep", RehearsalRequest{ttl}, &p)
 	return p, err
 }

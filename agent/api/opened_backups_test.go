@@ -100,8 +100,8 @@ func firstExecMessage(t *testing.T, s *Server, path, service string) string {
 		t.Fatal(err)
 	}
 	defer c.CloseNow()
-	out := execWriter{ctx: t.Context(), c: c}
-	if err := out.sendMessage(execMessage{Order: &ExecRequest{Service: service, Command: []string{"ls"}}}); err != nil {
+	out := NewExecWriter(t.Context(), c)
+	if err := out.Send(ExecMessage{Order: &ExecRequest{Service: service, Command: []string{"ls"}}}); err != nil {
 		t.Fatal(err)
 	}
 	_, message, err := c.Read(t.Context())

@@ -43,7 +43,7 @@ type ServiceSettings struct {
 }
 
 func (s *Server) overview(w http.ResponseWriter, r *http.Request) {
-	status := displayStatus(s.backend.Status.Status(r.Context()))
+	status := DisplayStatus(s.backend.Status.Status(r.Context()))
 	v := s.view()
 	caller := s.identify(r)
 	report := s.backend.Status.Report()
@@ -51,7 +51,7 @@ func (s *Server) overview(w http.ResponseWriter, r *http.Request) {
 	s.markUnleased(v, rows)
 
 	o := Overview{Node: report.Node, User: caller.Name, Role: caller.Role, Projects: caller.Projects, Addrs: []string{},
-		Status: filter.status(status), Containers: filter.rows(withUnscheduled(v, rows, s.unplacedRows(v))),
+		Status: filter.status(status), Containers: filter.rows(WithUnscheduled(v, rows, s.unplacedRows(v))),
 		Services: map[string]ServiceSettings{}}
 	for _, n := range v.Nodes {
 		if n.Status != fsm.NodeLeft {

@@ -62,9 +62,9 @@ const (
 	VolumeUnused       = plan.VolumeUnused
 )
 
-// PlanOf returns what applying spec to v would do, given the resolved image. With restart, every
+// planOf returns what applying spec to v would do, given the resolved image. With restart, every
 // container is replaced even if nothing has changed.
-func PlanOf(v *fsm.State, spec appspec.Spec, image fsm.Image, restart bool) Plan {
+func planOf(v *fsm.State, spec appspec.Spec, image fsm.Image, restart bool) Plan {
 	return plan.Service(v, spec, image, restart, specfile.AllowedPrefixes)
 }
 

@@ -129,13 +129,13 @@ func (s *Server) placePreviewData(ctx context.Context, v *fsm.State, p plan.Prev
 var errOtherArchitecture = fmt.Errorf(
 	"%w: no node for the copy has the architecture of the nodes with the parent's data", fsm.ErrVolumeConflict)
 
-func nodeWithMostRoom(v *fsm.State, nodes []string, spaces map[string]diskSpace) string {
+func nodeWithMostRoom(v *fsm.State, nodes []string, spaces map[string]DiskSpace) string {
 	room := func(node string) int64 { return spaces[node].Room - v.IncomingBytes(node) }
 	return slices.MaxFunc(nodes, func(a, b string) int { return cmp.Compare(room(a), room(b)) })
 }
 
-// diskSpace is what a node reports before and during a copy.
-type diskSpace struct {
+// DiskSpace is what a node reports before and during a copy.
+type DiskSpace struct {
 	Room      int64               `json:"room"`
 	Arch      string              `json:"arch"`
 	Sizes     map[string]int64    `json:"sizes,omitempty"`
@@ -144,8 +144,8 @@ type diskSpace struct {
 
 // measureSpace queries nodes at once. Unlike measure, it waits for large volumes. A node without any
 // gets little time, because another can take its place.
-func (s *Server) measureSpace(ctx context.Context, keys map[string][]string) (map[string]diskSpace, map[string]error) {
-	spaces, errs := map[string]diskSpace{}, map[string]error{}
+func (s *Server) measureSpace(ctx context.Context, keys map[string][]string) (map[string]DiskSpace, map[string]error) {
+	spaces, errs := map[string]DiskSpace{}, map[string]error{}
 	short, cancel := context.WithTimeout(ctx, measureTimeout)
 	defer cancel()
 
@@ -169,9 +169,9 @@ func (s *Server) measureSpace(ctx context.Context, keys map[string][]string) (ma
 	return spaces, errs
 }
 
-func (d localDisk) space(ctx context.Context, keys []string) (diskSpace, error) {
+func (d localDisk) space(ctx context.Context, keys []string) (DiskSpace, error) {
 	if d.Room == nil {
-		return diskSpace{}, errNoVolumeAccess
+		return DiskSpace{}, errNoVolumeAccess
 	}
 
 	room, err := d.Room()
@@ -182,10 +182,10 @@ func (d localDisk) space(ctx context.Context, keys []string) (diskSpace, error) 
 		}
 	}
 	if err != nil {
-		return diskSpace{}, err
+		return DiskSpace{}, err
 	}
 
-	space := diskSpace{Room: room, Arch: runtime.GOARCH, Sizes: sizes}
+	space := DiskSpace{Room: room, Arch: runtime.GOARCH, Sizes: sizes}
 	if d.Downloads != nil {
 		space.Downloads = d.Downloads()
 	}
@@ -195,7 +195,7 @@ func (d localDisk) space(ctx context.Context, keys []string) (diskSpace, error) 
 
 func (s *Server) sendDiskSpace(w http.ResponseWriter, r *http.Request, d localDisk) {
 	var keys []string
-	var space diskSpace
+	var space DiskSpace
 	err := readJSON(w, r, &keys)
 	if err == nil {
 		space, err = d.space(r.Context(), keys)
@@ -203,8 +203,11 @@ func (s *Server) sendDiskSpace(w http.ResponseWriter, r *http.Request, d localDi
 	reply(w, space, err)
 }
 
-func (d remoteDisk) space(ctx context.Context, keys []string) (space diskSpace, err error) {
-	err = d.withClient(func(c *Client) error { return c.volumeCall(ctx, http.MethodPost, "/v1/node/disk/space", keys, &space) })
+func (d remoteDisk) space(ctx context.Context, keys []string) (space DiskSpace, err error) {
+	err = d.withClient(func(c *Client) (err error) {
+		space, err = c.DiskSpace(ctx, keys)
+		return err
+	})
 	return space, err
 }
 

@@ -56,7 +56,7 @@ func previewInfo(v *fsm.State, p fsm.Project, services []ServiceStatus, now int6
 	domain := v.PreviewSettingsOf(p).Domain
 	info := PreviewInfo{Name: p.Preview.Name, Parent: p.Preview.Parent, Project: p.Name, State: StateStopped, Cause: "it has no services",
 		Domain: domain, URL: publicURL(v, p.Preview.Host("", domain), now), URLs: map[string]string{},
-		WithData: p.Preview.Data.Requested, LastUsed: timeOf(p.Preview.Sleep.LastUsed), Expires: timeOf(p.Preview.Expires)}
+		WithData: p.Preview.Data.Requested, LastUsed: TimeOf(p.Preview.Sleep.LastUsed), Expires: TimeOf(p.Preview.Expires)}
 	if p.Preview.Rehearsal {
 		info.URL = ""
 	}
@@ -117,7 +117,7 @@ func (s *Server) replyToPutPreview(w http.ResponseWriter, r *http.Request, body 
 	var err error
 	ttl, now := cmp.Or(time.Duration(body.TTL), fsm.DefaultPreviewTTL), s.backend.Status.Report().Now
 	if ttl < time.Second || ttl > maxPreviewTTL {
-		err = badRequestf("--ttl: expected 1s to %s, got %s", appspec.FormatDuration(maxPreviewTTL), appspec.FormatDuration(ttl))
+		err = BadRequestf("--ttl: expected 1s to %s, got %s", appspec.FormatDuration(maxPreviewTTL), appspec.FormatDuration(ttl))
 	}
 
 	c.Parent, c.Name = r.PathValue("name"), r.PathValue("preview")
@@ -141,7 +141,7 @@ func (s *Server) replyToPutPreview(w http.ResponseWriter, r *http.Request, body 
 	}
 
 	info := previewInfo(v, p, Services(v, now), now)
-	info.New, info.LastUsed = !existed, timeOf(now)
+	info.New, info.LastUsed = !existed, TimeOf(now)
 	reply(w, info, err)
 }
 
@@ -150,7 +150,7 @@ func (s *Server) removePreview(w http.ResponseWriter, r *http.Request) {
 	reply(w, struct{}{}, s.commitRemoval(r.Context(), c, fsm.ErrNoSuchProject))
 }
 
-func (c PreviewChange) applyTo(s *fsm.PreviewSettings) {
+func applyPreviewChange(c PreviewChange, s *fsm.PreviewSettings) {
 	s.Domain = *cmp.Or(c.Domain, &s.Domain)
 	s.Data = *cmp.Or(c.Data, &s.Data)
 	s.SharedDatabase = *cmp.Or(c.SharedDatabase, &s.SharedDatabase)

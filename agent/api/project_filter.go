@@ -9,8 +9,8 @@ import (
 	"orch/fsm"
 )
 
-// projectsHeader has the projects whose services a list should have, each followed by a comma.
-const projectsHeader = "Orch-Projects"
+// ProjectsHeader has the projects whose services a list should have, each followed by a comma.
+const ProjectsHeader = "Orch-Projects"
 
 type projectsKey struct{}
 
@@ -22,7 +22,7 @@ func WithProjects(ctx context.Context, projects []string) context.Context {
 
 func setProjectsHeader(ctx context.Context, header http.Header) {
 	if projects, _ := ctx.Value(projectsKey{}).([]string); projects != nil {
-		header.Set(projectsHeader, strings.Join(append(slices.Clip(projects), ""), ","))
+		header.Set(ProjectsHeader, strings.Join(append(slices.Clip(projects), ""), ","))
 	}
 }
 
@@ -36,10 +36,10 @@ type projectFilter struct {
 
 // filterOf keeps a service with any revision in the projects, because a rollback can move it while a command waits.
 func filterOf(r *http.Request, v *fsm.State) (f projectFilter) {
-	if r.Header.Values(projectsHeader) == nil {
+	if r.Header.Values(ProjectsHeader) == nil {
 		return f
 	}
-	names := strings.Split(r.Header.Get(projectsHeader), ",")
+	names := strings.Split(r.Header.Get(ProjectsHeader), ",")
 	f = projectFilter{projects: map[string]bool{}, hidden: map[string]bool{}}
 	for _, name := range names[:len(names)-1] {
 		f.projects[name] = true
@@ -62,7 +62,7 @@ func (f projectFilter) status(s Status) Status {
 	s.Services = slices.DeleteFunc(slices.Clone(s.Services), func(sv ServiceStatus) bool { return f.hidden[sv.Name] })
 	s.Pending = slices.DeleteFunc(slices.Clone(s.Pending), func(p Pending) bool { return f.hidden[p.Service] })
 	s.Impaired = slices.DeleteFunc(slices.Clone(s.Impaired), func(i Impairment) bool {
-		return f.hidden[i.subject().Service]
+		return f.hidden[impairmentSubject(i).Service]
 	})
 	s.CodedNotes = slices.DeleteFunc(slices.Clone(s.CodedNotes), func(n fsm.CodedNote) bool {
 		return len(n.Subjects) == 1 && f.hidden[n.Subjects[0].Service]

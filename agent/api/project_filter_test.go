@@ -23,8 +23,11 @@ func TestProjectFilter(t *testing.T) {
 	for want, projects := range map[string][]string{
 		"blog loose moved web": nil, "": {}, "moved web": {"shop"}, "loose": {""}, "blog loose moved": {"", "blog"},
 	} {
-		r := &http.Request{Header: http.Header{}}
-		setProjectsHeader(WithProjects(t.Context(), projects), r.Header)
+		var r *http.Request
+		c := clientOfHandler(func(_ http.ResponseWriter, sent *http.Request) { r = sent })
+		if err := c.Healthy(WithProjects(t.Context(), projects)); err != nil {
+			t.Fatal(err)
+		}
 		s, names := filterOf(r, v).status(all), []string(nil)
 		for _, sv := range s.Services {
 			names = append(names, sv.Name)

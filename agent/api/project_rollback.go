@@ -34,7 +34,7 @@ func (s *Server) rollBackProject(w http.ResponseWriter, r *http.Request, req Pro
 	if len(req.Volumes) > 0 {
 		err = fmt.Errorf("%w: volumes: only a rollback with data restores them", ErrBadRequest)
 	}
-	s.replyToRollback(w, r, req, p, err, fsm.RollBackProject{Project: p.Project, To: p.To, Base: req.base(p),
+	s.replyToRollback(w, r, req, p, err, fsm.RollBackProject{Project: p.Project, To: p.To, Base: rollbackBase(req, p),
 		Atomic: req.Atomic, Request: rand.Text(), By: s.callerName(r), Why: req.Why})
 }
 
@@ -46,11 +46,11 @@ func (s *Server) rollBackData(w http.ResponseWriter, r *http.Request, req Projec
 		err = fmt.Errorf("%w: a rollback with data needs the deployment to return to: "+
 			"'orchctl history -p %s' lists them", ErrBadRequest, project)
 	}
-	s.replyToRollback(w, r, req, p, err, fsm.BeginDataRollback{Project: p.Project, To: p.To, Base: req.base(p),
+	s.replyToRollback(w, r, req, p, err, fsm.BeginDataRollback{Project: p.Project, To: p.To, Base: rollbackBase(req, p),
 		Volumes: req.Volumes, By: s.callerName(r), Why: req.Why})
 }
 
-func (req ProjectRollbackRequest) base(p ProjectRollbackPlan) uint64 {
+func rollbackBase(req ProjectRollbackRequest, p ProjectRollbackPlan) uint64 {
 	if req.Base != 0 {
 		return req.Base
 	}

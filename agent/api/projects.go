@@ -214,7 +214,7 @@ func (s *Server) setProject(w http.ResponseWriter, r *http.Request, change Proje
 		to.CallAll = *cmp.Or(change.CallAll, &to.CallAll)
 		to.MaxShare = *cmp.Or(change.MaxShare, &to.MaxShare)
 		to.LowPriority = *cmp.Or(change.LowPriority, &to.LowPriority)
-		change.Previews.applyTo(&to.Previews)
+		applyPreviewChange(change.Previews, &to.Previews)
 	})
 	reply(w, struct{}{}, err)
 }
@@ -242,12 +242,12 @@ func (s *Server) defineNames(w http.ResponseWriter, r *http.Request, body Projec
 	name := r.PathValue("name")
 	err := validateProject(name, fsm.ProjectSettings{})
 	if i := slices.IndexFunc(body.Names, func(name string) bool { return !appspec.ValidAlias(name) }); err == nil && i >= 0 {
-		err = badRequestf("names[%d]: expected a host name in lower case, got %.80q", i, body.Names[i])
+		err = BadRequestf("names[%d]: expected a host name in lower case, got %.80q", i, body.Names[i])
 	}
 
 	for _, volume := range slices.AppendSeq(slices.Clone(body.Volumes), maps.Keys(body.Deletable)) {
 		if _, replica, ok := appspec.ParseVolumeKey(volume); err == nil && (!ok || replica != 0) {
-			err = badRequestf("deletable and volumes: expected the name of a volume, got %.80q", volume)
+			err = BadRequestf("deletable and volumes: expected the name of a volume, got %.80q", volume)
 		}
 	}
 

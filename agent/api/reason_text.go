@@ -58,9 +58,9 @@ var (
 // clusterAuthor is the author of an automatic rollback.
 const clusterAuthor = "orchd"
 
-// displayRowReason rewords a row's reason, or a text that quotes one. Earlier releases stored reasons with
+// DisplayRowReason rewords a row's reason, or a text that quotes one. Earlier releases stored reasons with
 // the escape sequences of a container's output.
-func displayRowReason(reason string) string {
+func DisplayRowReason(reason string) string {
 	reason = cannotRunReason.ReplaceAllString(fsm.PlainText(reason), "${1}cannot run on ")
 	reason = noEngineReason.ReplaceAllString(reason, "${1}the container engine is not responding: ")
 	return abandonedReason.ReplaceAllString(reason, "$1 was abandoned")
@@ -93,7 +93,7 @@ func EventReason(v *fsm.State, e fsm.Event) string {
 	case e.Kind == "rolled-back" && e.By != clusterAuthor:
 		verbatim, reason = splitManualRollback(v, e)
 	case e.By == "" || e.By == clusterAuthor:
-		reason = displayRowReason(reason)
+		reason = DisplayRowReason(reason)
 	}
 	for _, r := range eventRewordings {
 		if r.kind == e.Kind {
@@ -116,25 +116,25 @@ func splitManualRollback(v *fsm.State, e fsm.Event) (head, suffix string) {
 	return e.Reason, ""
 }
 
-// displayWhy returns why a revision was created. For an automatic rollback it quotes a row's reason.
-func displayWhy(r fsm.Revision) string {
+// DisplayWhy returns why a revision was created. For an automatic rollback it quotes a row's reason.
+func DisplayWhy(r fsm.Revision) string {
 	if r.By != clusterAuthor {
 		return r.Why
 	}
-	return displayRowReason(r.Why)
+	return DisplayRowReason(r.Why)
 }
 
-// displayStatus rewords the rows' reasons that the backend quotes in a status.
-func displayStatus(s Status) Status {
+// DisplayStatus rewords the rows' reasons that the backend quotes in a status.
+func DisplayStatus(s Status) Status {
 	s.Pending = slices.Clone(s.Pending)
 	s.Nodes = slices.Clone(s.Nodes)
 	s.Impaired = slices.Clone(s.Impaired)
 	cleanReasons(s.Impaired)
 	for i, p := range s.Pending {
-		s.Pending[i].Reason = withCountdown(displayRowReason(p.Reason), 0) // DueInMS is the countdown
+		s.Pending[i].Reason = withCountdown(DisplayRowReason(p.Reason), 0) // DueInMS is the countdown
 	}
 	for i, n := range s.Nodes {
-		s.Nodes[i].Blocked = displayRowReason(n.Blocked)
+		s.Nodes[i].Blocked = DisplayRowReason(n.Blocked)
 	}
 	return s
 }

@@ -69,7 +69,7 @@ func TestEventsAreStoredAsReleasedAndRewordedForDisplay(t *testing.T) {
 		shown := map[string]string{}
 		for _, e := range v.Events {
 			if e.Index == v.Applied {
-				shown[e.Reason] = toEvent(v, e).Reason
+				shown[e.Reason] = EventReason(v, e)
 			}
 		}
 		if shown[step.stored] != step.shown {
@@ -84,7 +84,7 @@ func TestRowReasonsAreRewordedForDisplay(t *testing.T) {
 		"%s", "%s; waiting for a leader", "port 8000 generation 2: %s", "revision 2: web/1 on n1 was not healthy within 30s: %s",
 		"web/1 on n1 keeps crashing: %s", "unless web/1 is healthy by then (%s)", "waiting for web/1 on n1 to become healthy (%s)",
 	} {
-		if got, want := displayRowReason(fmt.Sprintf(format, stored)), fmt.Sprintf(format, shown); got != want {
+		if got, want := DisplayRowReason(fmt.Sprintf(format, stored)), fmt.Sprintf(format, shown); got != want {
 			t.Errorf("reason = %q, want %q", got, want)
 		}
 	}
@@ -93,7 +93,7 @@ func TestRowReasonsAreRewordedForDisplay(t *testing.T) {
 		"the data of volume db were abandoned":    "the data of volume db was abandoned",
 		"exit code 1: " + stored:                  "exit code 1: " + stored, // written by the container
 	} {
-		if got := displayRowReason(reason); got != want {
+		if got := DisplayRowReason(reason); got != want {
 			t.Errorf("reason = %q, want %q", got, want)
 		}
 	}
@@ -104,9 +104,8 @@ func TestRowReasonsAreRewordedForDisplay(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, path := range []string{"/v1/ps", "/v1/events"} {
-		var body strings.Builder
-		if err := c.stream(t.Context(), path, &body); err != nil || !strings.Contains(body.String(), shown) {
-			t.Errorf("%s = %s, %v; want %q", path, &body, err, shown)
+		if body, err := c.Get(t.Context(), path); err != nil || !strings.Contains(string(body), shown) {
+			t.Errorf("%s = %s, %v; want %q", path, body, err, shown)
 		}
 	}
 }

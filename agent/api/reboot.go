@@ -38,7 +38,8 @@ type RebootPlanner interface {
 	PlanReboot(ctx context.Context, r RebootRequest) ([]RebootStep, fsm.BeginReboot, error)
 }
 
-type cancelRebootRequest struct {
+// CancelRebootRequest is the body of Client.CancelReboot.
+type CancelRebootRequest struct {
 	Force bool `json:"force,omitempty"`
 }
 
@@ -66,7 +67,7 @@ func (s *Server) rebootProgress(w http.ResponseWriter, _ *http.Request) {
 	writeJSON(w, http.StatusOK, s.view().Reboot)
 }
 
-func (s *Server) cancelReboot(w http.ResponseWriter, r *http.Request, request cancelRebootRequest) {
+func (s *Server) cancelReboot(w http.ResponseWriter, r *http.Request, request CancelRebootRequest) {
 	s.proposeAndReply(w, r, fsm.StopReboot{Reason: fsm.RebootCanceled, Code: fsm.CauseRequested,
 		AwaitBoot: !request.Force, By: s.callerName(r)})
 }
@@ -83,5 +84,5 @@ func (c *Client) RebootProgress(ctx context.Context) (r fsm.RollingReboot, err e
 
 // CancelReboot stops a rolling reboot. Without force, a machine that is booting may come back first.
 func (c *Client) CancelReboot(ctx context.Context, force bool) error {
-	return c.call(ctx, http.MethodPost, "/v1/reboot/cancel", cancelRebootRequest{force}, nil)
+	return c.call(ctx, http.MethodPost, "/v1/reboot/cancel", CancelRebootRequest{force}, nil)
 }

@@ -18,8 +18,8 @@ type RegistryInfo struct {
 	By    string    `json:"by"`
 }
 
-// Registries lists the registries in a state, without their passwords.
-func Registries(v *fsm.State) []RegistryInfo {
+// registryInfos lists the registries in a state, without their passwords.
+func registryInfos(v *fsm.State) []RegistryInfo {
 	out := []RegistryInfo{}
 	for _, r := range v.Registries {
 		out = append(out, RegistryInfo{r.Host, r.User, time.UnixMilli(r.Since).UTC(), r.By})

@@ -31,7 +31,8 @@ type NetworkCloser interface {
 // maxRehearsalTTL makes a rehearsal expire before it would fall asleep.
 const maxRehearsalTTL = appspec.Duration(time.Hour)
 
-type rehearsalRequest struct {
+// RehearsalRequest sets how long a rehearsal or an opened backup stays.
+type RehearsalRequest struct {
 	TTL appspec.Duration `json:"ttl"`
 }
 
@@ -44,7 +45,7 @@ func (s *Server) checkClosable() error {
 	return nil
 }
 
-func (s *Server) putRehearsal(w http.ResponseWriter, r *http.Request, body rehearsalRequest) {
+func (s *Server) putRehearsal(w http.ResponseWriter, r *http.Request, body RehearsalRequest) {
 	if err := s.checkClosable(); err != nil {
 		writeError(w, err)
 		return
@@ -70,7 +71,7 @@ func (s *Server) renewRehearsal(w http.ResponseWriter, r *http.Request, ttl apps
 func (c *Client) PutRehearsal(ctx context.Context, parent, name string, ttl appspec.Duration) (p PreviewInfo,
 	err error) {
 	path := projectPath(parent) + "/rehearsals/" + url.PathEscape(name)
-	err = c.call(ctx, http.MethodPost, path, rehearsalRequest{ttl}, &p)
+	err = c.call(ctx, http.MethodPost, path, RehearsalRequest{ttl}, &p)
 	return p, err
 }
 

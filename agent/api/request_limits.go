@@ -13,16 +13,17 @@ import (
 // validSpec normalizes and validates a submitted spec. It checks the size first, because a body can be much larger
 // than a spec, and validation compares the entries of lists with each other.
 func validSpec(spec appspec.Spec) (appspec.Spec, error) {
-	if err := checkSubmittedSize(spec); err != nil {
+	if err := CheckSubmittedSize(spec); err != nil {
 		return spec, err
 	}
 	spec = specfile.Normalize(spec)
 	return spec, specfile.Validate(spec)
 }
 
-func checkSubmittedSize(spec appspec.Spec) error {
+// CheckSubmittedSize refuses a spec that would not fit into the log.
+func CheckSubmittedSize(spec appspec.Spec) error {
 	spec.Separated.Services = nil // an isolated project stores only one of these
-	return checkSize(fsm.PutService{Spec: spec})
+	return CheckServiceSize(fsm.PutService{Spec: spec})
 }
 
 // specList has an entry for each service. It is counted before it is decoded, because even an empty spec takes

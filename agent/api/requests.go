@@ -114,14 +114,14 @@ func readRequestQuery(r *http.Request) (LogSearch, int, error) {
 	}
 
 	for _, name := range q.Sources {
-		if !logSourceRE.MatchString(name + "/1") {
-			return q, 0, badRequestf("invalid name %.80q: expected a service, such as web", name)
+		if !ValidLogSource(name + "/1") {
+			return q, 0, BadRequestf("invalid name %.80q: expected a service, such as web", name)
 		}
 	}
 
 	each, err := queryInt(r, "each")
 	if err == nil && (each < 0 || each > MaxLogTail) {
-		err = badRequestf("invalid each=%d: expected 1 to %d, or 0 for groups", each, MaxLogTail)
+		err = BadRequestf("invalid each=%d: expected 1 to %d, or 0 for groups", each, MaxLogTail)
 	}
 
 	return q, each, err

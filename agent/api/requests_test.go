@@ -39,7 +39,7 @@ func (s *storedRequests) SearchLogs(
 func (s *storedRequests) client(n *fakeNode, caller Identity) *Client {
 	server := newTestServer(n, WithIdentify(func(*http.Request) Identity { return caller }))
 	server.backend.LogSearch = s
-	return &Client{http: &http.Client{Transport: statsTransport{server.routes()}}, base: "http://n1"}
+	return clientThrough(inProcessTransport{server.routes()})
 }
 
 var requestReader = Identity{Name: "ann", Role: fsm.RoleRead}
@@ -110,7 +110,7 @@ func TestInvalidRequestQueries(t *testing.T) {
 	for _, query := range []string{
 		"service=web/1", "service=..", "service=", "each=-1", "each=10001", "each=x", "since=noon",
 	} {
-		if err := c.call(t.Context(), http.MethodGet, "/v1/requests?"+query, nil, nil); !errors.Is(err, ErrBadRequest) {
+		if _, err := c.Get(t.Context(), "/v1/requests?"+query); !errors.Is(err, ErrBadRequest) {
 			t.Errorf("%s: error = %v, want a bad request", query, err)
 		}
 	}

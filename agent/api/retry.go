@@ -37,14 +37,14 @@ func retryFor(
 	for {
 		err := f(ctx, lastUnknownErr != nil)
 		if err == nil {
-			recordCommit(ctx)
+			RecordCommit(ctx)
 			return nil
 		}
 
 		unknown := errors.Is(err, ErrUnknown)
 		if unknown {
 			lastUnknownErr = err
-			recordEffect(ctx, effectUnknown) // the next attempt may find that this one made the change
+			RecordUnknownEffect(ctx) // the next attempt may find that this one made the change
 		}
 
 		mayRetry := errors.Is(err, ErrNoLeader) || (unknown && kind == idempotent)
@@ -62,7 +62,7 @@ func retryFor(
 		if lastUnknownErr != nil { // we cannot claim that nothing was changed
 			return lastUnknownErr
 		}
-		if hasCommitted(ctx) { // a client takes ErrNoLeader to mean that it can send the request again
+		if HasCommitted(ctx) { // a client takes ErrNoLeader to mean that it can send the request again
 			return fmt.Errorf("%w: the leader was lost when only a part of the request had been carried out: "+
 				"run 'orchctl status' to find the missing nodes, and 'orchctl events' to see what was done", ErrUnknown)
 		}
@@ -81,7 +81,7 @@ func (s *Server) commit(
 	ctx context.Context, kind idempotency, f func(ctx context.Context, maybeApplied bool) error,
 ) error {
 	err := retry(ctx, kind, f)
-	setChangedHeader(ctx)
+	SetChangedHeader(ctx)
 	if err == nil {
 		s.backend.Proposer.CatchUp(ctx)
 	}
@@ -143,14 +143,15 @@ const forwardedHeader = "Orch-Forwarded"
 
 type hopKey struct{}
 
-// hopCount returns 0 outside a request, 1 while handling a direct request, and 2 while handling a
+// HopCount returns 0 outside a request, 1 while handling a direct request, and 2 while handling a
 // forwarded one.
-func hopCount(ctx context.Context) int {
+func HopCount(ctx context.Context) int {
 	n, _ := ctx.Value(hopKey{}).(int)
 	return n
 }
 
-func withHop(r *http.Request) context.Context {
+// WithHop returns the context of a request, with its HopCount.
+func WithHop(r *http.Request) context.Context {
 	n := 1
 	if r.Header.Get(forwardedHeader) != "" {
 		n = 2
@@ -161,7 +162,7 @@ func withHop(r *http.Request) context.Context {
 // checkMayForward refuses a second hop. Two nodes that each consider the other the leader would
 // otherwise forward a request forever.
 func checkMayForward(ctx context.Context) error {
-	if hopCount(ctx) > 1 {
+	if HopCount(ctx) > 1 {
 		return fmt.Errorf("%w: the request was forwarded to a node that is no longer the leader", ErrNoLeader)
 	}
 	return nil

@@ -33,7 +33,7 @@ func (s *Server) readSpec(w http.ResponseWriter, r *http.Request) (appspec.Spec,
 		return spec, err
 	}
 
-	spec.Source = decodeSource(r.URL.Query())
+	spec.Source = DecodeSource(r.URL.Query())
 	if err := s.checkSubmittedSpec(r, spec); err != nil {
 		return spec, err
 	}
@@ -94,7 +94,7 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 	}
 
 	v := s.view()
-	p := PlanOf(v, spec, image.Image, r.URL.Query().Get("restart") == "1")
+	p := planOf(v, spec, image.Image, r.URL.Query().Get("restart") == "1")
 	if !p.Idle() {
 		c := s.putCommand(r, spec, image.Image, p.Base)
 		c.Shadowed = c.Shadowed || routesFreed
@@ -108,12 +108,12 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 	p.Missing = image.Missing
 	p.ImageVolumes = imageVolumes
 
-	if image.kept {
+	if image.Kept {
 		p.Digest = "" // the apply would take it for the digest of the spec's image name
 	}
 
 	p.ImageUnchecked, p.RegistryDown = image.Unchecked, image.RegistryDown
-	p.SetNotes(plan.Notes(v, spec, p, append(fsm.NewNotes("image-volume", nil, warnings...), image.notes()...)))
+	p.SetNotes(plan.Notes(v, spec, p, append(fsm.NewNotes("image-volume", nil, warnings...), imageNotes(image)...)))
 	p.PlacementWarnings = s.placementWarnings(r.Context(), v, spec)
 	writeJSON(w, http.StatusOK, PlanWithImage{p, plannedImageOf(image.Image)})
 }
@@ -147,7 +147,7 @@ func (s *Server) apply(w http.ResponseWriter, r *http.Request) {
 
 	c := s.putCommand(r, spec, image.Image, uint64(base))
 	c.Deployment, err = s.deploymentOf(r)
-	if err = cmp.Or(err, checkSize(c)); err == nil {
+	if err = cmp.Or(err, CheckServiceSize(c)); err == nil {
 		err = s.nameImage(r, spec)
 	}
 	if err != nil {
@@ -193,7 +193,7 @@ func (s *Server) resolveImage(r *http.Request, spec *appspec.Spec) (ResolvedImag
 	}
 	spec.Image, spec.Pull = sv.Spec.Image, sv.Spec.Pull
 	running := fsm.Image{ID: sv.Newest().ImageID, Fingerprint: sv.Newest().Fingerprint, Digest: sv.Newest().Digest}
-	return ResolvedImage{Image: running, Note: note, kept: true}, nil
+	return ResolvedImage{Image: running, Note: note, Kept: true}, nil
 }
 
 // ErrRegistryAccess means that a tag could not be resolved because the credentials for its registry
@@ -210,7 +210,7 @@ func (s *Server) lookupService(r *http.Request) (fsm.Service, error) {
 
 func (s *Server) history(w http.ResponseWriter, r *http.Request) {
 	sv, err := s.lookupService(r)
-	list := History(s.view(), sv)
+	list := revisionHistory(s.view(), sv)
 	if !s.identify(r).Role.Includes(fsm.RoleDeploy) { // the role of getSpec
 		for _, revision := range list {
 			plan.HideSpecValues(revision.Changes)

@@ -1,9 +1,12 @@
 package api
 
 import (
+	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -115,8 +118,8 @@ func TestRolloutOverTheAPI(t *testing.T) {
 		"no history":  errorOf(c.History(ctx, "nothing")),
 		"no restart":  c.Restart(ctx, "nothing", ""),
 		"a bad spec":  errorOf(c.Plan(ctx, appspec.Spec{Name: "acts"}, ApplyOptions{})),
-		"a bad base":  c.call(ctx, http.MethodPost, "/v1/services?base=x", spec, nil),
-		"a bad body":  c.call(ctx, http.MethodPost, "/v1/services/acts/rollback", map[string]string{"into": "1"}, nil),
+		"a bad base":  errorOfPost(n, "/v1/services?base=x", spec),
+		"a bad body":  errorOfPost(n, "/v1/services/acts/rollback", map[string]string{"into": "1"}),
 		"no deadline": c.DrainNode(ctx, "n1", 0),
 		"no node":     c.DrainNode(ctx, "n9", time.Minute),
 	} {
@@ -125,6 +128,17 @@ func TestRolloutOverTheAPI(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
+}
+
+// errorOfPost sends a request that no method of Client would.
+func errorOfPost(n *fakeNode, path string, body any) error {
+	text, _ := json.Marshal(body)
+	w := httptest.NewRecorder()
+	newTestServer(n, asAdmin).routes().ServeHTTP(w, httptest.NewRequest(http.MethodPost, path, bytes.NewReader(text)))
+	if w.Code == http.StatusOK {
+		return nil
+	}
+	return DecodeError(w.Code, w.Body.Bytes())
 }
 
 func errorOf[T any](_ T, err error) error { return err }

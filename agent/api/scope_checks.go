@@ -61,7 +61,7 @@ func (s *Server) checkImageKnown(spec appspec.Spec, image ResolvedImage) error {
 		return nil
 	}
 	return fmt.Errorf("%w: a scoped user needs an image from a registry, or one that was pushed for the project: %s",
-		ErrForbidden, strings.Join(fsm.NoteMessages(image.notes()), "; "))
+		ErrForbidden, strings.Join(fsm.NoteMessages(imageNotes(image)), "; "))
 }
 
 func (s *Server) checkOffer(ctx context.Context, o ImageOffer) error {

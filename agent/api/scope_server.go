@@ -101,7 +101,8 @@ func (s scopedStatus) Status(ctx context.Context) Status {
 			return !a.ConcernsAction(p.Cause)
 		}),
 		Impaired: slices.DeleteFunc(slices.Clone(all.Impaired), func(i Impairment) bool {
-			return !a.Concerns(i.subject()) && (i.What != RollbackImpairment || a.CheckProject(i.Subject) != nil)
+			return !a.Concerns(impairmentSubject(i)) &&
+				(i.What != RollbackImpairment || a.CheckProject(i.Subject) != nil)
 		}),
 	}
 
@@ -120,8 +121,8 @@ func (s scopedStatus) Status(ctx context.Context) Status {
 	return out
 }
 
-// subject returns the service or volume with which Subject begins, if it is of such a kind.
-func (i Impairment) subject() (c fsm.Cause) {
+// impairmentSubject returns the service or volume with which Subject begins, if it is of such a kind.
+func impairmentSubject(i Impairment) (c fsm.Cause) {
 	switch name, _, hasStage := strings.Cut(i.Subject, "/"); {
 	case slices.Contains([]string{"service", ServiceDownImpairment, "dependency", "job"}, i.What):
 		c.Service = name

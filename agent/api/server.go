@@ -149,7 +149,7 @@ func rejectBrowsers(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host := hostOf(r)
 		isCrossSite := r.Header.Get("Origin") != ""
-		mayBeDNSRebinding := host != socketHost && net.ParseIP(host) == nil && !isPublic(r)
+		mayBeDNSRebinding := host != SocketHost && net.ParseIP(host) == nil && !isPublic(r)
 		if isCrossSite || mayBeDNSRebinding {
 			writeJSON(w, http.StatusForbidden,
 				map[string]*Error{"error": {"bad_request", "this API does not accept browser requests: call it by IP address with orchctl or curl"}})
@@ -179,8 +179,8 @@ func hostOf(r *http.Request) string {
 	return strings.Trim(host, "[]")
 }
 
-// socketHost is the Host header of requests over the Unix socket.
-const socketHost = "orchd"
+// SocketHost is the Host header of requests over the Unix socket.
+const SocketHost = "orchd"
 
 // readJSON decodes a request body strictly: exactly one value, and no unknown keys.
 func readJSON(w http.ResponseWriter, r *http.Request, into any) error {
@@ -248,8 +248,8 @@ func (s *Server) scale(w http.ResponseWriter, r *http.Request) {
 	s.proposeAndReply(w, r, fsm.ManualScale{Service: name, Count: body.Count, By: s.callerName(r)})
 }
 
-// proposeResponse is the result of a command. Only TakeTurns and TakeTurnBatch have one.
-type proposeResponse struct {
+// ProposeResponse is the result of a command. Only TakeTurns and TakeTurnBatch have one.
+type ProposeResponse struct {
 	Turn   *uint64         `json:"turn,omitempty"`
 	Grants []fsm.TurnGrant `json:"grants,omitempty"`
 }
@@ -281,7 +281,7 @@ func (s *Server) propose(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	var out proposeResponse
+	var out ProposeResponse
 	switch result := result.(type) {
 	case uint64:
 		out.Turn = &result
@@ -289,7 +289,7 @@ func (s *Server) propose(w http.ResponseWriter, r *http.Request) {
 		out.Grants = result
 	}
 
-	setChangedHeader(ctx)
+	SetChangedHeader(ctx)
 	writeJSON(w, http.StatusOK, out)
 }
 

@@ -8,16 +8,16 @@ import (
 	"orch/fsm"
 )
 
-// removalHeader makes the requests of one 'down' or 'service rm' a single line in the history.
-const removalHeader = "Orch-Removal"
+// RemovalHeader makes the requests of one 'down' or 'service rm' a single line in the history.
+const RemovalHeader = "Orch-Removal"
 
 func setRemovalHeader(header http.Header, r fsm.DeploymentRequest) {
-	header.Set(removalHeader, url.Values{"id": {r.ID}, "command": {r.Command}}.Encode())
+	header.Set(RemovalHeader, url.Values{"id": {r.ID}, "command": {r.Command}}.Encode())
 }
 
 // removalOf is deploymentOf for the removal of a service.
 func (s *Server) removalOf(r *http.Request) (*fsm.DeploymentRequest, error) {
-	text := r.Header.Get(removalHeader)
+	text := r.Header.Get(RemovalHeader)
 	if text == "" || s.view().AtLevel() < fsm.IntegrityLevel {
 		return s.deploymentOf(r)
 	}
@@ -25,7 +25,7 @@ func (s *Server) removalOf(r *http.Request) (*fsm.DeploymentRequest, error) {
 	request := &fsm.DeploymentRequest{ID: values.Get("id"), Command: values.Get("command")}
 	if err != nil || len(request.ID) > fsm.MaxReason || !fsm.IsRemovalCommand(request.Command) {
 		return nil, fmt.Errorf("%w: header %s: expected id=ID&command=down or id=ID&command=service+rm, got %.80q",
-			ErrBadRequest, removalHeader, text)
+			ErrBadRequest, RemovalHeader, text)
 	}
 	return request, nil
 }

@@ -47,8 +47,8 @@ type Restart struct {
 	Reason string    `json:"reason"`
 }
 
-// containerState returns the state of a row at cluster time now (ms).
-func containerState(v *fsm.State, sv fsm.Service, c fsm.Container, now int64) State {
+// ContainerState returns the state of a row at cluster time now (ms).
+func ContainerState(v *fsm.State, sv fsm.Service, c fsm.Container, now int64) State {
 	n, _ := v.Node(c.Node)
 	health := c.Health()
 
@@ -114,11 +114,11 @@ func isCrashing(sv fsm.Service, c fsm.Container, now int64) bool {
 // withState adds the state and the restarts, and makes the reason agree with them.
 func (r Row) withState(v *fsm.State, c fsm.Container, now int64) Row {
 	sv, _ := v.Service(c.Service)
-	r.State = containerState(v, sv, c, now)
-	r.Started = timeOf(c.Began)
+	r.State = ContainerState(v, sv, c, now)
+	r.Started = TimeOf(c.Began)
 	// Failures is all that is known about the restarts below level 18.
 	r.Restarts = max(c.Restarts.Count, c.Failures)
-	r.LastRestart = Restart{timeOf(c.Restarts.At), displayRowReason(c.Restarts.Reason)}
+	r.LastRestart = Restart{TimeOf(c.Restarts.At), DisplayRowReason(c.Restarts.Reason)}
 	r.Reason = withCountdown(r.Reason, c.RetryAt-now)
 	switch {
 	case r.State == StateCrashing && c.Status:
@@ -150,14 +150,14 @@ func serviceState(v *fsm.State, sv fsm.Service, s ServiceStatus, now int64) (_ S
 	case sv.Stopped:
 		return StateStopped, ""
 	case failed:
-		return StateFailed, displayRowReason(f.Reason)
+		return StateFailed, DisplayRowReason(f.Reason)
 	case s.Completed:
 		return StateCompleted, ""
 	}
 
 	rows, newest := v.Rows(sv.Name), sv.Newest()
 	find := func(states ...State) int {
-		return slices.IndexFunc(rows, func(c fsm.Container) bool { return slices.Contains(states, containerState(v, sv, c, now)) })
+		return slices.IndexFunc(rows, func(c fsm.Container) bool { return slices.Contains(states, ContainerState(v, sv, c, now)) })
 	}
 
 	causeOf := func(i int) string {
@@ -185,9 +185,9 @@ func serviceState(v *fsm.State, sv fsm.Service, s ServiceStatus, now int64) (_ S
 	case blocked, wait != "" && newest.Outcome != fsm.Failed:
 		return StateUpdating, wait
 	case newest.Outcome == fsm.Failed && len(rows) == 0:
-		return StateFailed, displayRowReason(newest.Reason)
+		return StateFailed, DisplayRowReason(newest.Reason)
 	case newest.Outcome == fsm.Failed && s.Healthy < s.Desired:
-		return StateUnhealthy, displayRowReason(newest.Reason)
+		return StateUnhealthy, DisplayRowReason(newest.Reason)
 	case newest.Outcome == fsm.Rolling || s.Healthy < s.Desired || len(rows) == 0:
 		return StateUpdating, ""
 	}
@@ -206,8 +206,8 @@ func knownPort(s appspec.Spec) int {
 
 var defaultContainerPort = appspec.Spec{}.WithDefaults().ContainerPort
 
-// timeOf converts a timestamp (ms) of the state, in which 0 means never.
-func timeOf(stamp int64) time.Time {
+// TimeOf converts a timestamp (ms) of the state, in which 0 means never.
+func TimeOf(stamp int64) time.Time {
 	if stamp == 0 {
 		return time.Time{}
 	}

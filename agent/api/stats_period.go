@@ -110,7 +110,7 @@ func (c *statsCollector) periodQuery(since, until time.Time, points int64) (stat
 		end = min(end, until.Unix())
 	}
 	if from >= end {
-		return stats.Query{}, badRequestf(
+		return stats.Query{}, BadRequestf(
 			"the period from %s to %s has no statistics: choose one within the last 30 days",
 			since.UTC().Format(time.RFC3339), time.Unix(end, 0).UTC().Format(time.RFC3339))
 	}

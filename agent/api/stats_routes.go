@@ -201,7 +201,10 @@ func (c *statsCollector) queryNode(ctx context.Context, n fsm.Node, q stats.Quer
 		timeout *= statsFileFactor
 	}
 
-	err = c.callPeer(ctx, n, timeout, "/v1/node/stats", q, &r)
+	err = c.callPeer(ctx, n, timeout, func(ctx context.Context, peer *Client) (err error) {
+		r, err = peer.NodeStats(ctx, q)
+		return err
+	})
 	if err == nil && r.Node != n.ID {
 		return r, fmt.Errorf("node %q responded at its address", r.Node)
 	}
@@ -209,9 +212,9 @@ func (c *statsCollector) queryNode(ctx context.Context, n fsm.Node, q stats.Quer
 	return r, err
 }
 
-// callPeer posts a query to another node. Its error is the reason to show for that node's absence.
+// callPeer queries another node. Its error is the reason to show for that node's absence.
 func (c *statsCollector) callPeer(
-	ctx context.Context, n fsm.Node, timeout time.Duration, path string, query, result any,
+	ctx context.Context, n fsm.Node, timeout time.Duration, call func(context.Context, *Client) error,
 ) error {
 	if n.Status == fsm.NodeDead {
 		return errors.New("it is dead")
@@ -225,7 +228,7 @@ func (c *statsCollector) callPeer(
 	ctx, cancel := context.WithTimeout(ctx, timeout+c.PeerDelay)
 	defer cancel()
 
-	err = peer.call(ctx, http.MethodPost, path, query, result)
+	err = call(ctx, peer)
 	c.recordResult(n.ID, err)
 	if errors.Is(err, ErrUnreachable) || errors.Is(err, context.DeadlineExceeded) {
 		return errors.New("it does not respond")
@@ -254,4 +257,10 @@ func (c *statsCollector) recordResult(id string, err error) {
 	if _, recently := c.timedOut[id]; !recently && errors.Is(err, context.DeadlineExceeded) {
 		c.timedOut[id] = time.Now()
 	}
+}
+
+// NodeStats returns the figures of one node. Only other nodes may call it.
+func (c *Client) NodeStats(ctx context.Context, q stats.Query) (r stats.Report, err error) {
+	err = c.call(ctx, http.MethodPost, "/v1/node/stats", q, &r)
+	return r, err
 }

@@ -15,10 +15,10 @@ import (
 	"orch/fsm"
 )
 
-// statsTransport calls a handler without a network, so that timeouts take virtual time.
-type statsTransport struct{ http.Handler }
+// inProcessTransport calls a handler without a network, so that timeouts take virtual time.
+type inProcessTransport struct{ http.Handler }
 
-func (h statsTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+func (h inProcessTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, r)
 	if err := r.Context().Err(); err != nil {
@@ -36,7 +36,7 @@ type statsCluster struct {
 func (c *statsCluster) View() *fsm.State { return c.state }
 
 func (c *statsCluster) client(id string) *Client {
-	return &Client{http: &http.Client{Transport: statsTransport{c.nodes[id]}}, base: "http://" + id}
+	return clientThrough(inProcessTransport{c.nodes[id]})
 }
 
 // startStatsCluster records 10 s. Each second, web/1 on n2 gets 9 fast requests through n1, and a
@@ -144,7 +144,7 @@ func TestInvalidStatsQueries(t *testing.T) {
 			"/period?since=2001-01-01T00:00:00Z": "no statistics",
 			"/period?until=1999-01-01T00:00:00Z": "no statistics",
 		} {
-			if err := c.call(t.Context(), http.MethodGet, "/v1/stats"+query, nil, nil); err == nil || !strings.Contains(err.Error(), want) {
+			if _, err := c.Get(t.Context(), "/v1/stats"+query); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s: error = %v, want %q", query, err, want)
 			}
 		}

@@ -33,5 +33,5 @@ func openStream[S io.ReadWriteCloser](ctx context.Context, c *Client, path, prot
 	if stream, ok := resp.Body.(S); ok && resp.StatusCode == http.StatusSwitchingProtocols {
 		return stream, nil
 	}
-	return none, decodeError(resp.StatusCode, readErrorBody(resp))
+	return none, DecodeError(resp.StatusCode, readErrorBody(resp))
 }

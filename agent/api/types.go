@@ -322,7 +322,7 @@ func rowOf(v *fsm.State, c fsm.Container, now int64) Row {
 	n, _ := v.Node(c.Node)
 	r := Row{
 		Service: c.Service, Number: c.Number, Node: c.Node, Addr: fmt.Sprintf("%s:%d", n.Addr, c.Port), Port: c.Port,
-		Status: c.IsHealthy(), Generation: c.Generation, Phase: c.Phase(), Image: c.Image, Reason: displayRowReason(c.Reason),
+		Status: c.IsHealthy(), Generation: c.Generation, Phase: c.Phase(), Image: c.Image, Reason: DisplayRowReason(c.Reason),
 		Code: c.Cause().Code, StopSkipped: c.StopSkipped,
 	}.withReadiness(v, c).withState(v, c, now)
 	if r.Degraded = v.Degraded(c); r.Degraded {
@@ -354,7 +354,7 @@ func Services(v *fsm.State, now int64) []ServiceStatus {
 		out = append(out, ServiceStatus{
 			Name: s.Name, Hosts: s.Spec.Hosts, Inside: !s.Spec.Public(), Desired: s.Decision.Desired, Healthy: healthy, Degraded: serving - healthy, Min: s.Spec.Scale.Min, Max: s.Spec.Scale.Max,
 			Turn: s.Turn, RequestsInWindow: s.Requests(now, window), ScaleReason: s.Decision.Reason, Rollout: rolloutOf(s),
-			Ports: v.PublishedPorts(s), Project: s.Spec.Project, Preview: v.IsPreview(s.Spec.Project), Image: s.Spec.Image, Created: timeOf(s.Added),
+			Ports: v.PublishedPorts(s), Project: s.Spec.Project, Preview: v.IsPreview(s.Spec.Project), Image: s.Spec.Image, Created: TimeOf(s.Added),
 			Ready: len(slices.DeleteFunc(ready, v.Degraded)), Routes: s.Spec.Routes, ContainerPort: knownPort(s.Spec),
 			Worker: s.IsWorker(),
 		}.withLifecycle(v, s).withState(v, s, now))
@@ -376,7 +376,7 @@ func rolloutOf(s fsm.Service) *Rollout {
 	if r.Outcome != fsm.Rolling && r.Outcome != fsm.Failed {
 		return nil
 	}
-	return &Rollout{r.Number, r.Outcome, displayRowReason(r.Reason), runs}
+	return &Rollout{r.Number, r.Outcome, DisplayRowReason(r.Reason), runs}
 }
 
 func toEvent(v *fsm.State, e fsm.Event) Event {

@@ -14,7 +14,7 @@ import (
 
 // The random operator got this message from a drain through a leader that was being partitioned.
 func TestUnknownOutcomeIsNamedOnce(t *testing.T) {
-	e, _ := toAPIError(fmt.Errorf("%w: transfer leadership: %w", ErrUnknown, errors.New("outcome unknown: timeout")))
+	e, _ := EncodeError(fmt.Errorf("%w: transfer leadership: %w", ErrUnknown, errors.New("outcome unknown: timeout")))
 	if want := "transfer leadership: outcome unknown: timeout; "; e.Code != "outcome_unknown" || !strings.HasPrefix(e.Message, want) {
 		t.Errorf("error = %+v, want outcome_unknown and a message that starts with %q", e, want)
 	}
@@ -62,7 +62,8 @@ func TestRetriedRollbackSucceedsOnALaggingNode(t *testing.T) {
 
 // A repeated restart or job runs again.
 func TestUnknownOutcomeAdvisesToCheckFirst(t *testing.T) {
-	if e, _ := toAPIError(ErrUnknown); strings.Contains(e.Message, "safe") || !strings.Contains(e.Message, "orchctl events") {
+	if e, _ := EncodeError(ErrUnknown); strings.Contains(e.Message, "safe") ||
+		!strings.Contains(e.Message, "orchctl events") {
 		t.Errorf("message = %q, want the advice to check the events", e.Message)
 	}
 }

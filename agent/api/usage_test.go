@@ -71,9 +71,9 @@ func TestScopedUserLearnsOfAFullClusterButNotWhoFillsIt(t *testing.T) {
 
 func TestCheckNeedsLittleMemoryForWhatWasOmitted(t *testing.T) {
 	n := startTwoProjects(t)
-	item := checkedSpec{Spec: scaledSpec("a", 1), Query: "omitted=65536"}
-	a, errA := item.normalize(n.View())
-	b, errB := item.normalize(n.View())
+	item := CheckedSpec{Spec: scaledSpec("a", 1), Query: "omitted=65536"}
+	a, errA := normalizeCheckedSpec(item, n.View())
+	b, errB := normalizeCheckedSpec(item, n.View())
 	if err := errors.Join(errA, errB); err != nil || unsafe.StringData(a.Env["_"]) != unsafe.StringData(b.Env["_"]) {
 		t.Errorf("two specs do not share their padding: %v", err)
 	}

@@ -7,12 +7,13 @@ import (
 	"orch/fsm"
 )
 
-type acceptRequest struct {
+// AcceptVolumeRequest is the body of Client.AcceptVolume.
+type AcceptVolumeRequest struct {
 	Epoch uint64 `json:"epoch"`
 }
 
 func (s *Server) acceptVolume(w http.ResponseWriter, r *http.Request) {
-	var req acceptRequest
+	var req AcceptVolumeRequest
 	if err := readJSON(w, r, &req); err != nil {
 		writeError(w, err)
 		return
@@ -27,5 +28,5 @@ func (s *Server) acceptVolume(w http.ResponseWriter, r *http.Request) {
 
 // AcceptVolume serves a volume although it went back in time. epoch is that of its VolumeInfo.
 func (c *Client) AcceptVolume(ctx context.Context, name string, epoch uint64) error {
-	return c.volumeCall(ctx, http.MethodPost, volumePath(name, "/accept", nil), acceptRequest{epoch}, &struct{}{})
+	return c.volumeCall(ctx, http.MethodPost, volumePath(name, "/accept", nil), AcceptVolumeRequest{epoch}, &struct{}{})
 }

@@ -91,7 +91,7 @@ func (c *Client) volumeRequest(ctx context.Context, method, path string, body io
 		return nil, err
 	}
 	if resp.StatusCode != http.StatusOK {
-		return nil, decodeError(resp.StatusCode, readErrorBody(resp))
+		return nil, DecodeError(resp.StatusCode, readErrorBody(resp))
 	}
 	if method != http.MethodGet {
 		recordResponse(ctx, resp.Header)
@@ -149,7 +149,7 @@ func (c *Client) download(ctx context.Context, path string, w io.Writer) error {
 	if _, err := io.Copy(w, resp.Body); err != nil {
 		return fmt.Errorf("copy the archive from %s: %w", c.name, err)
 	}
-	if text := resp.Trailer.Get(errorTrailer); text != "" {
+	if text := resp.Trailer.Get(ErrorTrailer); text != "" {
 		e := &Error{Code: "internal", Message: text}
 		json.Unmarshal([]byte(text), e) // otherwise the text itself is the message
 		return e

@@ -51,7 +51,7 @@ type Download struct {
 // volumeDisk is the volume directory of this node or of another.
 type volumeDisk interface {
 	measure(ctx context.Context, keys []string) (map[string]int64, error)
-	space(ctx context.Context, keys []string) (diskSpace, error)
+	space(ctx context.Context, keys []string) (DiskSpace, error)
 	export(ctx context.Context, key string, live bool, w io.Writer) error
 	stage(ctx context.Context, incoming, key string, archive io.Reader) error
 	discard(ctx context.Context, incoming string) error
@@ -139,25 +139,51 @@ func (d remoteDisk) withClient(f func(*Client) error) error {
 }
 
 func (d remoteDisk) measure(ctx context.Context, keys []string) (sizes map[string]int64, err error) {
-	err = d.withClient(func(c *Client) error { return c.volumeCall(ctx, http.MethodPost, "/v1/node/disk/sizes", keys, &sizes) })
+	err = d.withClient(func(c *Client) (err error) {
+		sizes, err = c.DiskSizes(ctx, keys)
+		return err
+	})
 	return sizes, err
 }
 
 func (d remoteDisk) export(ctx context.Context, key string, live bool, w io.Writer) error {
-	query := url.Values{"key": {key}, "live": {queryFlag(live)}}
-	return d.withClient(func(c *Client) error { return c.download(ctx, "/v1/node/disk/export?"+query.Encode(), w) })
+	return d.withClient(func(c *Client) error { return c.ExportFromDisk(ctx, key, live, w) })
 }
 
 func (d remoteDisk) stage(ctx context.Context, incoming, key string, archive io.Reader) error {
-	query := url.Values{"key": {key}, "incoming": {incoming}}
-	return d.withClient(func(c *Client) error {
-		return c.upload(ctx, http.MethodPut, "/v1/node/disk/staged?"+query.Encode(), archive, nil)
-	})
+	return d.withClient(func(c *Client) error { return c.StageOnDisk(ctx, incoming, key, archive) })
 }
 
 func (d remoteDisk) discard(ctx context.Context, incoming string) error {
+	return d.withClient(func(c *Client) error { return c.DiscardStaged(ctx, incoming) })
+}
+
+// DiskSizes returns the sizes of those of the node's directories that it can measure promptly.
+func (c *Client) DiskSizes(ctx context.Context, keys []string) (sizes map[string]int64, err error) {
+	err = c.volumeCall(ctx, http.MethodPost, "/v1/node/disk/sizes", keys, &sizes)
+	return sizes, err
+}
+
+// DiskSpace returns the node's room for copies, and the sizes of these directories.
+func (c *Client) DiskSpace(ctx context.Context, keys []string) (space DiskSpace, err error) {
+	err = c.volumeCall(ctx, http.MethodPost, "/v1/node/disk/space", keys, &space)
+	return space, err
+}
+
+// ExportFromDisk is ExportVolume for the node's own directory.
+func (c *Client) ExportFromDisk(ctx context.Context, key string, live bool, w io.Writer) error {
+	query := url.Values{"key": {key}, "live": {queryFlag(live)}}
+	return c.download(ctx, "/v1/node/disk/export?"+query.Encode(), w)
+}
+
+// StageOnDisk unpacks the archive of an import on the node, under the name incoming.
+func (c *Client) StageOnDisk(ctx context.Context, incoming, key string, archive io.Reader) error {
+	query := url.Values{"key": {key}, "incoming": {incoming}}
+	return c.upload(ctx, http.MethodPut, "/v1/node/disk/staged?"+query.Encode(), archive, nil)
+}
+
+// DiscardStaged deletes what StageOnDisk has unpacked.
+func (c *Client) DiscardStaged(ctx context.Context, incoming string) error {
 	query := url.Values{"incoming": {incoming}}
-	return d.withClient(func(c *Client) error {
-		return c.volumeCall(ctx, http.MethodDelete, "/v1/node/disk/staged?"+query.Encode(), nil, nil)
-	})
+	return c.volumeCall(ctx, http.MethodDelete, "/v1/node/disk/staged?"+query.Encode(), nil, nil)
 }

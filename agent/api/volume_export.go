@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// errorTrailer carries the Error that ended an export after its first byte.
-	errorTrailer = "Orch-Error"
+	// ErrorTrailer carries the Error that ended an export after its first byte.
+	ErrorTrailer = "Orch-Error"
 	// maxTrailerMessage keeps the trailer, with JSON's escapes, within the 4 KiB that net/http reads.
 	maxTrailerMessage = 600
 	// withheldBytes covers a tar's end marker plus one byte, so that an archive without them is
@@ -49,7 +49,7 @@ func (s *Server) sendExport(w http.ResponseWriter, r *http.Request, disk volumeD
 // complete.
 func (s *Server) sendStream(w http.ResponseWriter, r *http.Request, key, contentType string, write func(io.Writer) error) {
 	w.Header().Set("Content-Type", contentType)
-	w.Header().Set("Trailer", errorTrailer)
+	w.Header().Set("Trailer", ErrorTrailer)
 
 	out := &trackingWriter{ResponseWriter: w}
 	err := write(out)
@@ -68,10 +68,10 @@ func (s *Server) sendStream(w http.ResponseWriter, r *http.Request, key, content
 		panic(http.ErrAbortHandler)
 	}
 
-	e, _ := toAPIError(err)
+	e, _ := EncodeError(err)
 	e.Message = e.Message[:min(len(e.Message), maxTrailerMessage)]
 	text, _ := json.Marshal(e) // two strings always encode
-	w.Header().Set(errorTrailer, string(text))
+	w.Header().Set(ErrorTrailer, string(text))
 }
 
 // export writes a local directory as a tar. It withholds the end until it knows that nothing wrote

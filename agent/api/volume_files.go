@@ -18,15 +18,15 @@ const maxVolumePaths = 100
 // would get the same VolumePathName.
 func CleanVolumePaths(key string, paths []string) (clean []string, err error) {
 	if len(paths) == 0 || len(paths) > maxVolumePaths {
-		return nil, badRequestf("expected 1 to %d paths, got %d", maxVolumePaths, len(paths))
+		return nil, BadRequestf("expected 1 to %d paths, got %d", maxVolumePaths, len(paths))
 	}
 	for _, given := range paths {
 		if given == "" || strings.Contains(given, "\x00") || slices.Contains(strings.Split(given, "/"), "..") {
-			return nil, badRequestf("path %.200q: expected a path below the top of the volume without '..', such as uploads/logo.png, or / for all of it", given)
+			return nil, BadRequestf("path %.200q: expected a path below the top of the volume without '..', such as uploads/logo.png, or / for all of it", given)
 		}
 		p := path.Join(".", given)
 		if i := slices.IndexFunc(clean, func(other string) bool { return VolumePathName(key, other) == VolumePathName(key, p) }); i >= 0 {
-			return nil, badRequestf("paths %.200q and %.200q would both be written as %.200q: restore them to different directories", paths[i], given, VolumePathName(key, p))
+			return nil, BadRequestf("paths %.200q and %.200q would both be written as %.200q: restore them to different directories", paths[i], given, VolumePathName(key, p))
 		}
 		clean = append(clean, p)
 	}

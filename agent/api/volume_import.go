@@ -44,7 +44,7 @@ func (s *Server) importVolume(w http.ResponseWriter, r *http.Request) {
 		p, err = plan.Import(v, key, s.backend.Volumes.Node, options)
 	}
 	if err == nil && dry && options.TakeOver.Project != "" {
-		var space diskSpace
+		var space DiskSpace
 		space, err = s.diskOf(p.Node).space(r.Context(), nil)
 		p.Room = space.Room
 	}
@@ -71,7 +71,7 @@ func parseImportOptions(query url.Values) (o ImportOptions, err error) {
 	o.TakeOver.Project = query.Get("take_over")
 	if text := query.Get("last_start"); text != "" {
 		if o.TakeOver.LastStart, err = strconv.ParseInt(text, 10, 64); err != nil {
-			return o, badRequestf("last_start=%.80q: expected a time in milliseconds", text)
+			return o, BadRequestf("last_start=%.80q: expected a time in milliseconds", text)
 		}
 	}
 	return o, o.TakeOver.Validate()

@@ -25,10 +25,11 @@ type VolumePeer interface {
 	OpenCopy(ctx context.Context, target string, c CopyRequest) (func(context.Context, io.ReadWriteCloser), error)
 }
 
-// copyProtocol is the protocol that a copy connection is upgraded to.
-const copyProtocol = "orch-volume-copy"
+// CopyProtocol is the protocol that a copy connection is upgraded to.
+const CopyProtocol = "orch-volume-copy"
 
-type nonceReply struct {
+// NonceResponse is the response to Client.VolumeNonce.
+type NonceResponse struct {
 	Nonce string `json:"nonce"`
 }
 
@@ -39,7 +40,7 @@ var volumePeerRoutes = []route{
 
 func (s *Server) readNonce(w http.ResponseWriter, r *http.Request) {
 	nonce, err := s.backend.VolumePeer.ReadNonce(s.identify(r).Node)
-	reply(w, nonceReply{nonce}, err)
+	reply(w, NonceResponse{nonce}, err)
 }
 
 func (s *Server) sendVolume(w http.ResponseWriter, r *http.Request) {
@@ -62,14 +63,14 @@ func (s *Server) sendVolume(w http.ResponseWriter, r *http.Request) {
 	}
 	defer conn.Close()
 
-	if switchProtocols(conn, copyProtocol) == nil {
+	if switchProtocols(conn, CopyProtocol) == nil {
 		send(r.Context(), conn)
 	}
 }
 
 // VolumeNonce returns the nonce that the node reads where the caller has written its own.
 func (c *Client) VolumeNonce(ctx context.Context) (string, error) {
-	var got nonceReply
+	var got NonceResponse
 	err := c.call(ctx, http.MethodGet, "/v1/node/volume-nonce", nil, &got)
 	return got.Nonce, err
 }
@@ -80,5 +81,5 @@ func (c *Client) OpenCopy(ctx context.Context, round CopyRequest) (io.ReadWriteC
 	if round.Final {
 		q.Set("final", "1")
 	}
-	return openStream[io.ReadWriteCloser](ctx, c, "/v1/node/volume-copy?"+q.Encode(), copyProtocol)
+	return openStream[io.ReadWriteCloser](ctx, c, "/v1/node/volume-copy?"+q.Encode(), CopyProtocol)
 }

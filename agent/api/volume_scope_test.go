@@ -131,11 +131,11 @@ func TestExistingServiceGetsAScopeOnlyWithDataOnOneNode(t *testing.T) {
 }
 
 func TestScopesAreLeftOutDuringAnUpgrade(t *testing.T) {
-	spec := withoutScopes(parseDB(t, ", scope: node", ""), fsm.VolumeLevel-1)
+	spec := WithoutScopes(parseDB(t, ", scope: node", ""), fsm.VolumeLevel-1)
 	if level, key := fsm.RequiredLevel(fsm.PutService{Spec: spec}); level >= fsm.VolumeLevel || spec.Volumes[0].IfLost != appspec.IfLostBegin {
 		t.Errorf("spec = %+v needs level %d for %s; want if_lost: begin and an older level", spec.Volumes, level, key)
 	}
-	spec = withoutScopes(parseDB(t, ", scope: node", ""), 1)
+	spec = WithoutScopes(parseDB(t, ", scope: node", ""), 1)
 	if level, key := fsm.RequiredLevel(fsm.PutService{Spec: spec}); level > 1 {
 		t.Errorf("spec = %+v needs level %d for %s; want one that the first release accepts", spec.Volumes, level, key)
 	}

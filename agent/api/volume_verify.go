@@ -88,7 +88,7 @@ func verificationOf(v *fsm.State, key string) VerificationInfo {
 
 	info.Volume, info.Index = key, v.Applied
 	if v.AtLevel() >= fsm.IntegrityLevel {
-		info.addStandbyCheck(v, r)
+		addStandbyCheck(&info, v, r)
 	}
 
 	return info
@@ -111,7 +111,7 @@ func damageWithAdvice(state fsm.ReadBack) string {
 	return state.Damage.Reason + "; see docs/troubleshooting.md, 'Damaged repository'"
 }
 
-func (info *VerificationInfo) addStandbyCheck(v *fsm.State, r fsm.BackupRecord) {
+func addStandbyCheck(info *VerificationInfo, v *fsm.State, r fsm.BackupRecord) {
 	const unchecked = "the standby copy was not checked, because it is missing or its node is down"
 	switch _, readable := v.StandbyOf(r.Key); {
 	case !readable && testsBackup(v, info.Volume):
@@ -122,13 +122,13 @@ func (info *VerificationInfo) addStandbyCheck(v *fsm.State, r fsm.BackupRecord) 
 		info.Ended = 0
 		info.Node = cmp.Or(info.Node, r.Standby.Node)
 	case r.Check.Damage != "":
-		info.addFailure(r.Check.Damage + "; a new copy repairs it, but check that node's disk")
+		addVerificationFailure(info, r.Check.Damage+"; a new copy repairs it, but check that node's disk")
 	case r.Check.Error != "":
-		info.addFailure(r.Check.Error)
+		addVerificationFailure(info, r.Check.Error)
 	}
 }
 
-func (info *VerificationInfo) addFailure(reason string) {
+func addVerificationFailure(info *VerificationInfo, reason string) {
 	if info.Failure != "" {
 		info.Failure += "\n"
 	}
