@@ -15,6 +15,15 @@ const (
 	virtualTimeTest = "package fsm\nimport (\"time\"; \"testing/synctest\")\nfunc a() {\n"
 )
 
+// importing returns a file that imports packages of this module, one on each line from line 2.
+func importing(dirs ...string) string {
+	text := "package a\n"
+	for _, dir := range dirs {
+		text += "import _ \"orch/" + dir + "\"\n"
+	}
+	return text
+}
+
 // inFunction returns a file whose statements begin on line 3.
 func inFunction(statements ...string) string {
 	return "package fsm\nfunc a() {\n" + strings.Join(statements, "\n") + "\n}\n"
@@ -28,47 +37,34 @@ func TestEachRuleFindsItsViolations(t *testing.T) {
 		want  []string // path:line of each finding
 	}{
 		{"top level", map[string]string{"lib/x.txt": "", "docs/x": ""}, []string{"lib:0"}},
+		{"groups", map[string]string{
+			"agent/a.go": "package agent\n", "agent/audit/a.go": "package audit\n", "agent/ops/audit/a.go": "package audit\n",
+			"cmd/orchctl/admin/dev/a.go": "package dev\n", "cmd/orchctl/table/a.go": "package table\n",
+			"fsm/internal/codec/a.go": "package codec\n", "scripts/memnet/a.go": "package memnet\n",
+		}, []string{"agent/audit:0", "cmd/orchctl/table:0", "fsm/internal/codec:0", "scripts/memnet:0"}},
 		{"layers", map[string]string{
-			"fsm/a.go":                           "package fsm\n\nimport _ \"orch/proxy\"\n",
-			"agent/control/a.go":                 "package control\n\nimport (\n\t_ \"orch/agent/runner/engine\"\n\t_ \"orch/fsm\"\n)\n",
-			"agent/a.go":                         "package agent\n\nimport _ \"orch/agent/control\"\nimport _ \"orch/scripts/testkit/testcluster\"\n",
-			"cmd/orchd/main.go":                  "package main\n\nimport _ \"orch/agent\"\nimport _ \"orch/cmd/orchctl\"\n",
-			"proxy/x_test.go":                    "package proxy_test\n\nimport _ \"orch/proxy\"\n",
-			"scripts/test/e2e/a.go":              "package e2e\n\nimport _ \"orch/scripts/testkit/testcluster\"\nimport _ \"orchard/x\"\n",
-			"agent/runner/b/b.go":                "package b\n\nimport _ \"orch/agent/runner\"\n",
-			"acts/store/a_test.go":               "package store\n\nimport _ \"orch/acts\"\nimport _ \"orch/fsm\"\n",
-			"acts/s3_test.go":                    "package acts\n\nimport _ \"orch/scripts/testkit/testutil\"\n",
-			"acts/s3.go":                         "package acts\n\nimport _ \"orch/scripts/testkit/testutil\"\n",
-			"scripts/testkit/testutil/s3.go":     "package testutil\n\nimport _ \"orch/fsm\"\n",
-			"scripts/testkit/testcluster/lab.go": "package testcluster\n\nimport _ \"orch/scripts/testkit/testutil\"\n",
-		}, []string{"acts/s3.go:3", "acts/store/a_test.go:4", "agent/a.go:4", "agent/control/a.go:4", "cmd/orchd/main.go:4", "fsm/a.go:3", "scripts/testkit/testutil/s3.go:3"}},
+			"fsm/a.go":               importing("fsm/appspec", "proxy", "agent/lib/disk"),
+			"fsm/a_test.go":          importing("scripts/testkit/testutil", "agent/control"),
+			"proxy/a.go":             importing("proxy/turns", "fsm", "agent/lib/disk"),
+			"proxy/a_test.go":        importing("scripts/testkit/memnet", "fsm"),
+			"acts/a.go":              importing("agent/lib/objects", "fsm"),
+			"agent/lib/disk/a.go":    importing("agent/lib/backoff", "fsm"),
+			"agent/lib/backoff/a.go": "package backoff\nimport _ \"orchard/x\"\n",
+		}, []string{
+			"acts/a.go:3", "agent/lib/disk/a.go:3", "fsm/a.go:3", "fsm/a.go:4", "fsm/a_test.go:3", "proxy/a.go:3",
+			"proxy/a.go:4", "proxy/a_test.go:3",
+		}},
 		{"layers", map[string]string{
-			"agent/cluster/a.go":        "package cluster\n\nimport _ \"orch/agent/cluster/auth\"\nimport _ \"orch/agent/api\"\nimport _ \"orch/proxy\"\n",
-			"agent/cluster/auth/a.go":   "package auth\n\nimport _ \"orch/agent/cluster/datadir\"\nimport _ \"orch/agent/cluster\"\nimport _ \"orch/agent\"\n",
-			"agent/api/a.go":            "package api\n\nimport _ \"orch/agent/api/specfile\"\nimport _ \"orch/agent/cluster/datadir\"\n",
-			"agent/whole/deprecated.go": "package whole\n\nimport _ \"orch/agent/cluster/pki\"\n",
-			"agent/a.go":                "package agent\n\nimport _ \"orch/agent/whole\"\n",
-		}, []string{"agent/a.go:3", "agent/api/a.go:4", "agent/cluster/auth/a.go:4", "agent/cluster/auth/a.go:5", "agent/cluster/a.go:5"}},
-		{"layers", map[string]string{
-			"agent/storage/a.go":             "package storage\n\nimport _ \"orch/agent/cluster\"\nimport _ \"orch/agent/ops/logs\"\nimport _ \"orch/proxy\"\nimport _ \"orch/agent\"\n",
-			"agent/api/plan/a.go":            "package plan\n\nimport _ \"orch/fsm\"\nimport _ \"orch/agent/runner/engine\"\n",
-			"agent/runner/a.go":              "package worker\n\nimport _ \"orch/agent/lib/backoff\"\nimport _ \"orch/agent/ops/logs\"\n",
-			"agent/cluster/a.go":             "package cluster\n\nimport _ \"orch/agent/ops/logs\"\n",
-			"agent/a.go":                     "package agent\n\nimport _ \"orch/agent/ops/logs\"\n",
-			"cmd/orchctl/admin/dev/a.go":     "package dev\n\nimport _ \"orch/cmd/orchctl/compose\"\nimport _ \"orch/agent/api\"\n",
-			"proxy/internal/cache/a_test.go": "package cache\n\nimport _ \"orch/fsm\"\n",
-		}, []string{"agent/cluster/a.go:3", "agent/api/plan/a.go:4", "agent/storage/a.go:6", "agent/runner/a.go:4", "proxy/internal/cache/a_test.go:3"}},
-		{"private by default", map[string]string{
-			"agent/api/a.go":              "package api\n",
-			"agent/audit/a.go":            "package audit\n",
-			"agent/ops/audit/a.go":        "package audit\n",
-			"cmd/orchctl/admin/dev/a.go":  "package dev\n",
-			"cmd/orchctl/table/a.go":      "package table\n",
-			"cmd/x/main.go":               "package main\n",
-			"deploy/aws/a_test.go":        "package aws\n",
-			"fsm/internal/codec/a.go":     "package codec\n",
-			"scripts/testkit/memnet/a.go": "package memnet\n",
-		}, []string{"agent/audit:0", "cmd/orchctl/table:0", "fsm/internal/codec:0"}},
+			"agent/a.go":              importing("agent/api/server", "agent/ops/logs", "cmd/orchctl/cli"),
+			"agent/control/a.go":      importing("agent/api", "agent/runner/engine"),
+			"agent/control/a_test.go": importing("agent/runner", "agent/api/server"),
+			"agent/storage/a.go":      importing("agent/storage/restic", "agent/api/server", "agent"),
+			"cmd/orchctl/apply/a.go":  importing("cmd/orchctl/cli/await", "agent/api", "cmd/orchctl/app/service"),
+			"cmd/orchd/a.go":          importing("agent", "scripts/bench/load"),
+		}, []string{
+			"agent/a.go:4", "agent/control/a.go:3", "agent/storage/a.go:3", "agent/storage/a.go:4",
+			"cmd/orchctl/apply/a.go:4", "cmd/orchd/a.go:3",
+		}},
 		{"banned calls", map[string]string{
 			"cmd/orchctl/a.go": "package main\nimport \"fmt\"\nfunc a() {\nfmt.Fprintf(w, \"%s\\t%s\", x, y)\nfmt.Fprintf(w, \"%s\", x)\n}\n",
 		}, []string{"cmd/orchctl/a.go:4"}},
@@ -106,10 +102,9 @@ func TestEachRuleFindsItsViolations(t *testing.T) {
 			"scripts/testkit/fixture/a.go": addressSample(`s := httptest.NewServer(nil); s.Close(); get(s.URL)`),
 		}, []string{"scripts/testkit/fixture/a.go:4"}},
 		{"retired words", map[string]string{
-			"agent/a.go":          "package agent\n\n// It Can not start.\nfunc beginAnew() {}\n\n// Their amendment: see last-words.\n",
-			"agent/deprecated.go": "package agent\n\nfunc Anew() {}\n",
-			"docs/a.md":           "# A\nMend the disk.\n",
-			"fsm/testdata/a.txt":  "anew\n",
+			"agent/a.go":         "package agent\n\n// It Can not start.\nfunc beginAnew() {}\n\n// Their amendment: see roll-out-failed.\n",
+			"docs/a.md":          "# A\nMend the disk.\n",
+			"fsm/testdata/a.txt": "anew\n",
 		}, []string{"agent/a.go:3", "agent/a.go:4", "docs/a.md:2"}},
 		{"one package per library", map[string]string{
 			"agent/control/a.go":           "package control\n\nimport _ \"github.com/hashicorp/raft\"\n",
@@ -118,9 +113,28 @@ func TestEachRuleFindsItsViolations(t *testing.T) {
 			"agent/control/a_test.go":      "package control\n\nimport _ \"github.com/hashicorp/raft\"\n",
 		}, []string{"agent/control/a.go:3", "agent/control/b.go:3"}},
 		{"package names", map[string]string{
-			"agent/util/a.go": "package strs\n", "acts/b/b.go": "package common\n", "agent/internal/a.go": "package internal\n",
+			"agent/util/a.go": "package strs\n", "acts/b/b.go": "package common\n",
 			"agent/ops/logs/a.go": "package logs\n",
-		}, []string{"acts/b/b.go:1", "agent/internal/a.go:1", "agent/util/a.go:1"}},
+		}, []string{"acts/b/b.go:1", "agent/util/a.go:1"}},
+		{"no plurals of package names", map[string]string{
+			"agent/images/a.go": "package images\n", "cmd/image/a.go": "package image\n", "cmd/imagestore/a.go": "package imagestore\n",
+		}, []string{"agent/images:0"}},
+		{"paths in docs", map[string]string{
+			"docs/a.md":    "`fsm/a.go`, `fsm/*.go` and `fsm/`\n`fsm/b.go`\n`agent/api`\n`fsm/a_NAME.go` and `other/b.go`\n",
+			"CHANGELOG.md": "`fsm/b.go`\n",
+			"fsm/a.go":     "package fsm\n",
+		}, []string{"docs/a.md:2", "docs/a.md:3"}},
+		{"tours", map[string]string{
+			"fsm/doc.go": "// Package fsm has a.go, *_b.go and proxy/c.go.\n// It has no c.go,\n// and no x_*.go.\npackage fsm\n",
+			"fsm/a.go":   "package fsm\n",
+			"fsm/a_b.go": "package fsm\n",
+			"proxy/c.go": "package proxy\n",
+		}, []string{"fsm/doc.go:2", "fsm/doc.go:3"}},
+		{"map of the code", map[string]string{
+			"docs/architecture.md": "## Code layout\n```\nfsm/  the state\n  appspec/  specs\n  gone/  nothing\nagent/\n  ops/\n    logs/  logs\n```\n",
+			"fsm/a.go":             "package fsm\n", "fsm/appspec/a.go": "package appspec\n", "proxy/a.go": "package proxy\n",
+			"agent/ops/logs/a.go": "package logs\n", "scripts/bench/load/a.go": "package main\n",
+		}, []string{"docs/architecture.md:5", "proxy:0"}},
 		{"package comments", map[string]string{
 			"fsm/a.go":      "package fsm\n",
 			"fsm/b.go":      "package fsm\n",

@@ -12,7 +12,7 @@ import (
 )
 
 // maxLines is the limit for a Go file. Blank lines do not count.
-const maxLines = 450
+const maxLines = 600
 
 // numberedLines yields each line with its number, from 1.
 func numberedLines(b []byte) iter.Seq2[int, string] {

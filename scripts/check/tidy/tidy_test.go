@@ -36,11 +36,12 @@ func (f finding) String() string {
 func rules() []rule {
 	return []rule{
 		{"top level", checkTopLevel},
+		{"groups", checkGroups},
 		{"layers", checkImports},
-		{"private by default", checkPrivateByDefault},
 		{"only wiring in agent", checkOnlyWiringInAgent},
 		{"one package per library", checkLibraries},
 		{"package names", checkPackageNames},
+		{"no plurals of package names", checkPlurals},
 		{"package comments", checkPackageComments},
 		{"banned calls", checkBannedCalls},
 		{"no matching of reasons", checkNoReasonMatching},
@@ -66,6 +67,9 @@ func rules() []rule {
 		{"no leftovers", checkMarkers},
 		{"no local paths", checkLocalPaths},
 		{"links", checkLinks},
+		{"paths in docs", checkPathsInDocs},
+		{"tours", checkTours},
+		{"map of the code", checkCodeMap},
 	}
 }
 

@@ -32,16 +32,15 @@ var retiredWords = map[string]string{
 	"whoever":      "the caller or any client",
 }
 
-// releasedSpellings are formats and exported names that contain a retired word and cannot change.
+// releasedSpellings are formats that contain a retired word and cannot change.
 var releasedSpellings = []string{
 	`"unborne"`, "`unborne`", // an error code
-	"last-words", "`LastWords`", // a route, a directory and a method
+	"last-words",                     // a route and a directory
 	"can not run on",                 // fsm.ReasonCannotRun
 	"roll-out-failed",                // an event kind
 	`"folder"`, "folder=", "$folder", // a log key, and a key in the settings of deploy/database
 	"Folder:", ".Folder", "Folder   string", // discovery.Config
 	"Heir",                  // a deprecated field of engine.Spec and worker.Spec
-	"`agent/signpost`",      // an import path
 	"can not get logs",      // Docker's message
 	`"mending,`, `"mended,`, // JSON keys of chaos records
 	"leader-killed-in-roll-out", "roll-out-while-alone", `"roll-out"`, "| roll-out |", // chaos cases
@@ -72,7 +71,7 @@ func checkRetiredWords(t *sourceTree) (found []finding) {
 // keepsOldWording reports whether a file is released, generated, or about the old names.
 func keepsOldWording(file string) bool {
 	name, dirs := path.Base(file), strings.Split(path.Dir(file), "/")
-	return strings.HasPrefix(name, "deprecated") || name == "go.sum" || name == "allowed.txt" || isUnder(file, "scripts/check/tidy") ||
+	return name == "go.sum" || isUnder(file, "scripts/check/tidy") ||
 		file == "deploy/aws/first-boot.sh" || // a change would restart the machines of existing stacks
 
 		slices.Contains(dirs, "testdata") || slices.Contains(dirs, "migrations")
