@@ -10,7 +10,7 @@ import (
 	"orch/fsm"
 )
 
-// VolumeStore is a node's volume directory, as implemented by package volumes.
+// VolumeStore is a node's volume directory, as implemented by package volumedir.
 type VolumeStore interface {
 	Path(key string) string
 	Open(v *fsm.State, r fsm.VolumeRecord) error

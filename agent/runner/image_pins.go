@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// pinSuffix ends the name of a pin; see package imagepin.
+	// pinSuffix ends the name of a pin; see PinsToCreate.
 	pinSuffix = "-pin"
 	// pinTimeout limits creating a pin. A stop waits for that, and goes ahead if it fails.
 	pinTimeout = 3 * time.Second

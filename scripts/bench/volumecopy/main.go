@@ -1,4 +1,4 @@
-// Command volumes measures how long it takes to copy a volume over loopback with mutual TLS, and
+// Command volumecopy measures how long it takes to copy a volume over loopback with mutual TLS, and
 // compares that with a local `rsync -a` of the same files. Each side of a copy round runs in its
 // own process, so that its peak memory can be reported. It only prints measurements and has no pass
 // or fail.

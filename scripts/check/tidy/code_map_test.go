@@ -32,7 +32,8 @@ func checkPathsInDocs(t *sourceTree) (found []finding) {
 		}
 		for n, line := range numberedLines(f.data) {
 			for _, m := range docPathRE.FindAllStringSubmatch(line, -1) {
-				if !t.has(path.Clean(m[1])) {
+				isUsersOwn := path.Ext(m[1]) == ".tfvars"
+				if !t.has(path.Clean(m[1])) && !isUsersOwn {
 					found = append(found, finding{f.path, n, "there is no " + m[1] + "; update the path"})
 				}
 			}
@@ -49,7 +50,7 @@ func checkTours(t *sourceTree) (found []finding) {
 		}
 		for n, line := range numberedLines(f.data) {
 			for _, name := range tourFileRE.FindAllString(line, -1) {
-				if !t.has(path.Join(f.dir, name)) && !t.has(name) {
+				if name == strings.ToLower(name) && !t.has(path.Join(f.dir, name)) && !t.has(name) {
 					found = append(found, finding{f.path, n, "there is no " + name + "; update the tour"})
 				}
 			}

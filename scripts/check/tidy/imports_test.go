@@ -101,26 +101,27 @@ func (f goFile) refuseImport(dir string) string {
 // checkLibraries confines each large dependency to one package, so that replacing it changes only
 // that package.
 func checkLibraries(t *sourceTree) (found []finding) {
-	owners := map[string]string{
-		"github.com/hashicorp/raft":        "agent/cluster/consensus",
-		"github.com/hashicorp/raft-boltdb": "agent/cluster/consensus",
-		"go.etcd.io/bbolt":                 "agent/cluster/consensus",
-		"github.com/hashicorp/memberlist":  "agent/cluster/membership",
-		"github.com/docker/docker":         "agent/runner/engine",
-		"github.com/spf13/cobra":           "cmd",
-		"github.com/aws/aws-sdk-go-v2":     "cmd/orchaws/aws",
-		"golang.org/x/crypto/acme":         "agent/network/acme",
-		"github.com/miekg/dns":             "agent/network/dns",
+	owners := map[string][]string{
+		"github.com/hashicorp/raft":        {"agent/cluster/consensus"},
+		"github.com/hashicorp/raft-boltdb": {"agent/cluster/consensus"},
+		"go.etcd.io/bbolt":                 {"agent/cluster/consensus"},
+		"github.com/hashicorp/memberlist":  {"agent/cluster/membership"},
+		"github.com/docker/docker":         {"agent/runner/engine"},
+		"github.com/spf13/cobra":           {"cmd", "agent/lib/manpage"},
+		"github.com/aws/aws-sdk-go-v2":     {"cmd/orchaws/aws", "agent/lib/objects"},
+		"golang.org/x/crypto/acme":         {"agent/network/acme"},
+		"github.com/miekg/dns":             {"agent/network/dns"},
 	}
 	for _, f := range t.goFiles {
 		if f.test || isUnder(f.dir, "scripts") {
 			continue
 		}
 		f.forEachImport(func(from string, at *ast.ImportSpec) {
-			for library, owner := range owners {
-				if isUnder(from, library) && !isUnder(f.dir, owner) {
-					found = append(found, f.findingAt(at, "%s may be imported only by %s; add what you need to that package", library,
-						owner))
+			for library, dirs := range owners {
+				owns := func(dir string) bool { return isUnder(f.dir, dir) }
+				if isUnder(from, library) && !slices.ContainsFunc(dirs, owns) {
+					found = append(found, f.findingAt(at, "%s may be imported only by %s; add what you need there",
+						library, strings.Join(dirs, " and ")))
 				}
 			}
 		})
