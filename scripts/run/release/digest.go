@@ -20,7 +20,7 @@ var productionPaths = []string{
 func isTestOrDoc(path string) bool {
 	return strings.HasSuffix(path, "_test.go") || strings.HasSuffix(path, ".md") ||
 		strings.HasSuffix(path, ".tftest.hcl") || strings.Contains(path, "/testdata/") ||
-		strings.HasPrefix(path, "scripts/testkit/fixture/") || strings.HasPrefix(path, "agent/api/plan/shoptest/")
+		strings.HasPrefix(path, "agent/api/plan/shoptest/")
 }
 
 // digestCode identifies the production code in the working tree, whether it is committed or not.
