@@ -19,16 +19,16 @@ import (
 
 // Target is a running container that accepts new connections on any of its ports.
 type Target struct {
-	Number     int
-	Generation uint64
-	Node       string
+	Number     int    `json:"Number"`
+	Generation uint64 `json:"Generation"`
+	Node       string `json:"Node"`
 	// IP is the bridge address of a container on this node.
-	IP netip.Addr `json:",omitzero"`
+	IP netip.Addr `json:"IP,omitzero"`
 	// Fallback targets are tried after the others, because they are not in rotation or their node
 	// is dead.
-	Fallback bool `json:",omitempty"`
+	Fallback bool `json:"Fallback,omitempty"`
 	// Unready targets get no connections by the name or the ports of their service.
-	Unready bool `json:",omitempty"`
+	Unready bool `json:"Unready,omitempty"`
 }
 
 // ContainerPort is a port of one generation of a row.

@@ -8,11 +8,11 @@ import (
 
 // Preview is set for the services of a preview, which sleeps while no client uses it.
 type Preview struct {
-	Project string
+	Project string `json:"Project"`
 	// Asleep saves the work that a service without requests would otherwise cause.
-	Asleep bool `json:",omitzero"`
+	Asleep bool `json:"Asleep,omitzero"`
 	// NoRoom says why the service gets no container. Requests then fail at once, with this reason.
-	NoRoom string `json:",omitzero"`
+	NoRoom string `json:"NoRoom,omitzero"`
 }
 
 // browserWakeWait is how long a browser waits for a preview before it gets a page that reloads.

@@ -11,11 +11,11 @@ import (
 type Replica struct {
 	// Target has no Node if the replica has no container, and no Generation if that is not running.
 	Target
-	Inside netip.Addr `json:",omitzero"`
+	Inside netip.Addr `json:"Inside,omitzero"`
 	// Lost is true if its node is dead or has left.
-	Lost bool `json:",omitempty"`
+	Lost bool `json:"Lost,omitempty"`
 	// Expected is like that of the service, for this replica alone.
-	Expected bool `json:",omitzero"`
+	Expected bool `json:"Expected,omitzero"`
 }
 
 // replica is a Replica with its connections.

@@ -327,10 +327,10 @@ func (p *Proxy) TableIndex() uint64 { return p.routing.Load().index.Load() }
 
 // RowLoad is the number of this proxy's in-flight requests on a row.
 type RowLoad struct {
-	Service    string
-	Number     int
-	Generation uint64
-	InFlight   int
+	Service    string `json:"Service"`
+	Number     int    `json:"Number"`
+	Generation uint64 `json:"Generation"`
+	InFlight   int    `json:"InFlight"`
 }
 
 // InFlight returns the rows with in-flight requests, including rows that have left the table. A row

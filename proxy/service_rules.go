@@ -8,14 +8,20 @@ import (
 
 // Header is set on every response of a service, replacing the container's value. An empty value
 // removes the header. Vary is the exception: it is added to the container's value.
-type Header struct{ Name, Value string }
+type Header struct {
+	Name  string `json:"Name"`
+	Value string `json:"Value"`
+}
 
 // replaces reports whether the container's header of that name is dropped. Without its Vary, a
 // cache could serve one user's response to another.
 func (h Header) replaces() bool { return h.Value == "" || !equalFold(h.Name, "vary") }
 
 // Redirect redirects the requests for a host or a path prefix.
-type Redirect struct{ From, To string }
+type Redirect struct {
+	From string `json:"From"`
+	To   string `json:"To"`
+}
 
 // overridesHeader reports whether the service replaces or removes the named header.
 func (s *service) overridesHeader(name []byte) bool {

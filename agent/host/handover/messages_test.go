@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"reflect"
+	"strings"
 	"testing"
 
 	"orch/proxy"
@@ -43,4 +45,42 @@ func TestMessagesKeepTheirReleasedFormat(t *testing.T) {
 			t.Errorf("%s: %v; got\n%s", file, err, got)
 		}
 	}
+}
+
+// The fixture has every field of the routing table of 1.0.0.
+func TestReleasedTableLosesNoField(t *testing.T) {
+	want, err := os.ReadFile("testdata/words-table.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var msg message
+	if err := json.Unmarshal(want, &msg); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := json.MarshalIndent(msg, "", "  "); err != nil || string(got)+"\n" != string(want) {
+		t.Errorf("decoded and encoded again: %v; got\n%s\nwant\n%s", err, got, want)
+	}
+}
+
+// Without a name in its tag, a field changes its key when it is renamed.
+func TestEveryFieldOfAMessageHasAJSONName(t *testing.T) {
+	var check func(reflect.Type)
+	check = func(typ reflect.Type) {
+		switch typ.Kind() {
+		case reflect.Pointer, reflect.Slice, reflect.Map:
+			check(typ.Elem())
+		case reflect.Struct:
+			for f := range typ.Fields() {
+				name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+				if !f.IsExported() || name == "-" {
+					continue
+				}
+				if name == "" && !f.Anonymous {
+					t.Errorf("%s.%s has no name in its json tag", typ, f.Name)
+				}
+				check(f.Type)
+			}
+		}
+	}
+	check(reflect.TypeFor[message]())
 }

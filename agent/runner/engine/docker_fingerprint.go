@@ -17,12 +17,19 @@ func fingerprint(i image.InspectResponse) string {
 
 	c := i.Config
 	b, err := json.Marshal(struct {
-		OS, Architecture, Variant string
-		Layers                    []string
-		User, WorkingDir, Signal  string              `json:",omitempty"`
-		Env, Entrypoint, Cmd      []string            `json:",omitempty"`
-		Ports, Volumes            map[string]struct{} `json:",omitempty"`
-		Labels                    map[string]string   `json:",omitempty"`
+		OS           string              `json:"OS"`
+		Architecture string              `json:"Architecture"`
+		Variant      string              `json:"Variant"`
+		Layers       []string            `json:"Layers"`
+		User         string              `json:"User,omitempty"`
+		WorkingDir   string              `json:"WorkingDir,omitempty"`
+		Signal       string              `json:"Signal,omitempty"`
+		Env          []string            `json:"Env,omitempty"`
+		Entrypoint   []string            `json:"Entrypoint,omitempty"`
+		Cmd          []string            `json:"Cmd,omitempty"`
+		Ports        map[string]struct{} `json:"Ports,omitempty"`
+		Volumes      map[string]struct{} `json:"Volumes,omitempty"`
+		Labels       map[string]string   `json:"Labels,omitempty"`
 	}{
 		i.Os, i.Architecture, i.Variant, i.RootFS.Layers,
 		c.User, c.WorkingDir, c.StopSignal, c.Env, c.Entrypoint, c.Cmd, c.ExposedPorts, c.Volumes, c.Labels,

@@ -19,10 +19,11 @@ import (
 
 // Network is a bridge network of the engine.
 type Network struct {
-	ID, Name string
-	Bridge   string       // the name of its interface, if that was chosen
-	Subnet   netip.Prefix // its first IPv4 subnet
-	Labels   map[string]string
+	ID     string            `json:"ID"`
+	Name   string            `json:"Name"`
+	Bridge string            `json:"Bridge"` // the name of its interface, if that was chosen
+	Subnet netip.Prefix      `json:"Subnet"` // its first IPv4 subnet
+	Labels map[string]string `json:"Labels"`
 	// NoMasquerade makes CreateNetwork turn off source NAT, so that other hosts cannot reply to its containers.
 	NoMasquerade bool `json:"-"`
 }

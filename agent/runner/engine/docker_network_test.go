@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"encoding/json"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -38,5 +39,17 @@ func TestCanceledCreateNetworkWaitsForTheEngine(t *testing.T) {
 	defer func() { mustAll(t, direct.RemoveNetwork(t.Context(), n.Name)) }()
 	if created, err := d.CreateNetwork(ctx, n); err != nil || created.ID == "" {
 		t.Errorf("CreateNetwork = %+v, %v, want the network that the engine has created", created, err)
+	}
+}
+
+// A node stores the network of each isolated project in its data directory.
+func TestNetworkKeepsItsReleasedFormat(t *testing.T) {
+	const want = `{"ID":"1","Name":"orch-shop","Bridge":"br1","Subnet":"10.1.0.0/24","Labels":{"a":"b"}}`
+	got, err := json.Marshal(Network{
+		ID: "1", Name: "orch-shop", Bridge: "br1", Subnet: netip.MustParsePrefix("10.1.0.0/24"),
+		Labels: map[string]string{"a": "b"}, NoMasquerade: true,
+	})
+	if err != nil || string(got) != want {
+		t.Errorf("network = %s, %v; want %s", got, err, want)
 	}
 }

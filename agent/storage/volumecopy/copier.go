@@ -34,10 +34,10 @@ type Copier struct {
 
 // Stats counts the work of one call.
 type Stats struct {
-	Files      int64 // entries handled so far, without the root directory
-	Bytes      int64 // bytes of regular files handled so far, whether they were sent or not
-	SentBytes  int64 // bytes that crossed the stream, in both directions
-	TotalBytes int64 // what Bytes is expected to reach; 0 if unknown
+	Files      int64 `json:"Files"`      // entries handled so far, without the root directory
+	Bytes      int64 `json:"Bytes"`      // bytes of regular files handled so far, whether they were sent or not
+	SentBytes  int64 `json:"SentBytes"`  // bytes that crossed the stream, in both directions
+	TotalBytes int64 `json:"TotalBytes"` // what Bytes is expected to reach; 0 if unknown
 }
 
 // ReceiveOptions are the settings of one round.

@@ -3,6 +3,7 @@ package volumecopy
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -170,4 +171,13 @@ func TestImportFailsIfItsReaderFailsAfterTheArchive(t *testing.T) {
 		}
 		requireEmpty(t, target)
 	})
+}
+
+// During an upgrade, the helper and orchd may be of different releases.
+func TestHelperReportKeepsItsReleasedFormat(t *testing.T) {
+	const want = `{"stats":{"Files":1,"Bytes":2,"SentBytes":3,"TotalBytes":4},"done":true}`
+	got, err := json.Marshal(helperReport{Stats: Stats{Files: 1, Bytes: 2, SentBytes: 3, TotalBytes: 4}, Done: true})
+	if err != nil || string(got) != want {
+		t.Errorf("report = %s, %v; want %s", got, err, want)
+	}
 }
