@@ -67,7 +67,7 @@ func (c Config) waitForAddr(ctx context.Context, complete func(Config) Config) (
 	}
 
 	missing := missingAddrError(registered)
-	if c.Relieve { // the running orchd goes on serving
+	if c.TakeOver { // the running orchd goes on serving
 		return c, missing
 	}
 

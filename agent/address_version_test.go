@@ -150,7 +150,7 @@ func TestMemberWaitsForItsAddress(t *testing.T) {
 
 			var log bytes.Buffer
 			c := memberConfig(t, "10.9.8.7:7480")
-			c.Relieve = tc.relieve
+			c.TakeOver = tc.relieve
 			c.Logger = slog.New(slog.NewTextHandler(&log, nil))
 
 			synctest.Test(t, func(t *testing.T) {

@@ -76,7 +76,7 @@ func TestClusterIsRecoveredFromAClone(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		_, err = clone.Recover(ctx, api.RecoverRequest{ClusterID: p.ClusterID, Term: p.Holds.Term, Index: p.Holds.Index})
+		_, err = clone.Recover(ctx, api.RecoverRequest{ClusterID: p.ClusterID, Term: p.Position.Term, Index: p.Position.Index})
 		return err
 	})
 	clone.waitFor("it is ready", clone.checkReady)

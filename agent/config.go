@@ -101,8 +101,8 @@ type Config struct {
 	// AllowReboot lets 'orchctl node reboot' reboot the machine, provided that this process is orchd.service.
 	AllowReboot bool
 
-	Relieve bool   // relieve: take over from the running orchd of this node
-	Started func() // called after systemd was notified of the start; may be nil
+	TakeOver bool   // relieve: take over from the running orchd of this node
+	Started  func() // called after systemd was notified of the start; may be nil
 
 	// StartFailed is called if the node has taken over, but then failed to start. The node has released its data
 	// directory and ports, and the old process still serves. Run returns the function's result. It may be nil.

@@ -16,9 +16,9 @@ import (
 func (tn *testNode) handOver() {
 	tn.t.Helper()
 	ended := tn.wait
-	tn.cfg.Relieve = true
+	tn.cfg.TakeOver = true
 	tn.start()
-	tn.cfg.Relieve = false
+	tn.cfg.TakeOver = false
 	ended()
 }
 
@@ -94,7 +94,7 @@ func TestHandoverFailsNoRequest(t *testing.T) {
 	}
 
 	elsewhere := d.runConfig()
-	elsewhere.Relieve, elsewhere.ProxyAddr = true, d.cfg.Addr+":8481"
+	elsewhere.TakeOver, elsewhere.ProxyAddr = true, d.cfg.Addr+":8481"
 	if err := Run(t.Context(), elsewhere); err == nil || !strings.Contains(err.Error(), "systemctl restart orchd") {
 		t.Errorf("takeover with another address: error = %v, want the advice to restart", err)
 	}

@@ -275,7 +275,7 @@ func TestNodeLeftOutOfRecoveryIsExcluded(t *testing.T) {
 			err = errors.New(p.Refused)
 		}
 		if err == nil {
-			_, err = one.Recover(ctx, api.RecoverRequest{ClusterID: p.ClusterID, Term: p.Holds.Term, Index: p.Holds.Index})
+			_, err = one.Recover(ctx, api.RecoverRequest{ClusterID: p.ClusterID, Term: p.Position.Term, Index: p.Position.Index})
 		}
 		return err
 	})

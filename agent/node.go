@@ -183,13 +183,13 @@ func (n *Node) wireContainers(eng containerEngine) {
 	})
 	n.mounts = mounts.New(m.Views, m.Peers, cfg.DataDir, cfg.AllowMounts, n.log)
 	n.worker = runner.New(runner.Config{
-		Node: cfg.NodeID, HostIP: cfg.Addr, Proxy: n.containerProxyAddr(), NamesFor: n.network.ContainerDNS, Allowed: cfg.AllowMounts,
+		Node: cfg.NodeID, HostIP: cfg.Addr, Proxy: n.containerProxyAddr(), DNSConfigFor: n.network.ContainerDNS, AllowedMounts: cfg.AllowMounts,
 		JoinNetwork: n.network.JoinNetwork, IsRegistered: m.IsRegistered,
 		ClusterID: m.Identity.ClusterID, VolumeDir: cfg.VolumeDir,
-		FilesDir: filepath.Join(cfg.DataDir, datadir.FilesDir), WordsDir: filepath.Join(cfg.DataDir, datadir.CrashLogDir),
-		CaughtUp: n.prepareWorker, Reveal: m.Keyring.Unseal, Image: n.images.Store.ID, Spare: spareCreator(eng),
+		FilesDir: filepath.Join(cfg.DataDir, datadir.FilesDir), CrashLogDir: filepath.Join(cfg.DataDir, datadir.CrashLogDir),
+		CaughtUp: n.prepareWorker, Unseal: m.Keyring.Unseal, Image: n.images.Store.ID, CreateSpare: spareCreator(eng),
 		PinImage: imagePinner(eng), StopAndKeep: keepingStopper(eng),
-		Classify: classifyEngineError, PrepareVolumes: n.volumes.Prepare, Alone: m.Views.LeaderLost, Moved: n.restarts.Record,
+		Classify: classifyEngineError, PrepareVolumes: n.volumes.Prepare, IsLeaderless: m.Views.LeaderLost, AddrChanged: n.restarts.Record,
 		ExtractBundle: n.mounts.Store.Extract, HasData: n.volumes.Store.HasData, Logger: cfg.Logger, Registry: cfg.Registry,
 		Pauser: eng, Watchdog: n.volumes.Leases, RoutedView: m.Views.View,
 	}, cluster.CommittedViews{Views: m.Views}, m.Proposer, workerEngine)
@@ -243,7 +243,7 @@ func (n *Node) wireRequests(eng containerEngine) {
 	}
 
 	n.proxy = proxy.New(proxyConfig, n.turns, n.suspects)
-	n.proxy.SetTable(proxy.Table{Away: true}) // a request may arrive before the first table
+	n.proxy.SetTable(proxy.Table{Unavailable: true}) // a request may arrive before the first table
 	n.network.SetProxy(n.proxy)
 
 	n.routes = &routing.Updater{

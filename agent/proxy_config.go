@@ -28,22 +28,22 @@ type ProxyConfig struct {
 
 	ProxyProtocolFrom []string // proxy-protocol-from: addresses and prefixes
 
-	MaxConns     int           // max-connections
-	MaxInFlight  int           // max-in-flight, per container, from this node
-	MaxQueue     int           // max-queue, per service
-	MaxHead      int           // max-head, bytes
-	MaxFields    int           // max-fields
-	MaxTarget    int           // max-target, bytes
-	MinBodyRate  int           // min-body-rate, bytes a second
-	Hold         time.Duration // hold
-	PlannedHold  time.Duration // planned-hold
-	DialTimeout  time.Duration // dial-timeout
-	HeadTimeout  time.Duration // head-timeout
-	BodyTimeout  time.Duration // body-timeout
-	IdleTimeout  time.Duration // idle-timeout
-	QuietTimeout time.Duration // quiet-timeout
-	GoneAfter    time.Duration // gone-after
-	MinBodyAfter time.Duration // min-body-after
+	MaxConns            int           // max-connections
+	MaxInFlight         int           // max-in-flight, per container, from this node
+	MaxQueue            int           // max-queue, per service
+	MaxHeaderBytes      int           // max-head, bytes
+	MaxHeaderFields     int           // max-fields
+	MaxTarget           int           // max-target, bytes
+	MinBodyRate         int           // min-body-rate, bytes a second
+	Hold                time.Duration // hold
+	PlannedHold         time.Duration // planned-hold
+	DialTimeout         time.Duration // dial-timeout
+	HeaderTimeout       time.Duration // head-timeout
+	BodyTimeout         time.Duration // body-timeout
+	IdleTimeout         time.Duration // idle-timeout
+	ResponseIdleTimeout time.Duration // quiet-timeout
+	HalfCloseTimeout    time.Duration // gone-after
+	MinBodyAfter        time.Duration // min-body-after
 }
 
 // defaultProxyConfig returns the defaults of package proxy.
@@ -51,10 +51,11 @@ func defaultProxyConfig() ProxyConfig {
 	p := proxy.Default()
 	return ProxyConfig{
 		RedirectHTTP: string(p.Redirects),
-		MaxConns:     p.MaxConns, MaxInFlight: p.MaxInFlight, MaxQueue: p.MaxQueue, MaxHead: p.MaxHead, MaxFields: p.MaxFields,
+		MaxConns:     p.MaxConns, MaxInFlight: p.MaxInFlight, MaxQueue: p.MaxQueue, MaxHeaderBytes: p.MaxHeaderBytes, MaxHeaderFields: p.MaxHeaderFields,
 		MaxTarget: p.MaxTarget, MinBodyRate: p.MinBodyRate,
-		Hold: p.Hold, DialTimeout: p.DialTimeout, HeadTimeout: p.HeadTimeout, BodyTimeout: p.BodyTimeout, IdleTimeout: p.IdleTimeout,
-		QuietTimeout: p.QuietTimeout, GoneAfter: p.GoneAfter, MinBodyAfter: p.MinBodyAfter, PlannedHold: p.PlannedHold,
+		Hold: p.Hold, DialTimeout: p.DialTimeout, HeaderTimeout: p.HeaderTimeout, BodyTimeout: p.BodyTimeout, IdleTimeout: p.IdleTimeout,
+		ResponseIdleTimeout: p.ResponseIdleTimeout, HalfCloseTimeout: p.HalfCloseTimeout, MinBodyAfter: p.MinBodyAfter,
+		PlannedHold: p.PlannedHold,
 	}
 }
 
@@ -63,10 +64,11 @@ func (c *ProxyConfig) proxyConfig() proxy.Config {
 	return proxy.Config{
 		TrustedProxies: mustParsePrefixes(c.TrustedProxies), ProxyProtocolFrom: mustParsePrefixes(c.ProxyProtocolFrom),
 		Redirects: proxy.RedirectMode(c.RedirectHTTP), AccessLog: c.AccessLog, DrainTimeout: handover.DrainTimeout,
-		MaxConns: c.MaxConns, MaxInFlight: c.MaxInFlight, MaxQueue: c.MaxQueue, MaxHead: c.MaxHead, MaxFields: c.MaxFields,
+		MaxConns: c.MaxConns, MaxInFlight: c.MaxInFlight, MaxQueue: c.MaxQueue, MaxHeaderBytes: c.MaxHeaderBytes, MaxHeaderFields: c.MaxHeaderFields,
 		MaxTarget: c.MaxTarget, MinBodyRate: c.MinBodyRate,
-		Hold: c.Hold, DialTimeout: c.DialTimeout, HeadTimeout: c.HeadTimeout, BodyTimeout: c.BodyTimeout, IdleTimeout: c.IdleTimeout,
-		QuietTimeout: c.QuietTimeout, GoneAfter: c.GoneAfter, MinBodyAfter: c.MinBodyAfter, PlannedHold: c.PlannedHold,
+		Hold: c.Hold, DialTimeout: c.DialTimeout, HeaderTimeout: c.HeaderTimeout, BodyTimeout: c.BodyTimeout, IdleTimeout: c.IdleTimeout,
+		ResponseIdleTimeout: c.ResponseIdleTimeout, HalfCloseTimeout: c.HalfCloseTimeout, MinBodyAfter: c.MinBodyAfter,
+		PlannedHold: c.PlannedHold,
 	}
 }
 
@@ -131,14 +133,14 @@ func (c *ProxyConfig) validate(report func(flag, value, want string)) {
 	checkInt("max-connections", c.MaxConns, 1, 1_000_000)
 	checkInt("max-in-flight", c.MaxInFlight, 1, 1_000_000)
 	checkInt("max-queue", c.MaxQueue, 1, 1_000_000)
-	checkInt("max-head", c.MaxHead, 1<<10, 1<<20)
-	checkInt("max-fields", c.MaxFields, 8, 10_000)
+	checkInt("max-head", c.MaxHeaderBytes, 1<<10, 1<<20)
+	checkInt("max-fields", c.MaxHeaderFields, 8, 10_000)
 	checkInt("max-target", c.MaxTarget, 256, 1<<20)
 	checkInt("min-body-rate", c.MinBodyRate, 1, 1<<30)
 
-	if c.MaxTarget > c.MaxHead {
+	if c.MaxTarget > c.MaxHeaderBytes {
 		report("max-target", strconv.Itoa(c.MaxTarget),
-			fmt.Sprintf("the request target is part of the header: expected at most --max-head (%d)", c.MaxHead))
+			fmt.Sprintf("the request target is part of the header: expected at most --max-head (%d)", c.MaxHeaderBytes))
 	}
 
 	checkDuration := func(flag string, v, lowest, highest time.Duration) {
@@ -153,11 +155,11 @@ func (c *ProxyConfig) validate(report func(flag, value, want string)) {
 	}
 
 	checkDuration("dial-timeout", c.DialTimeout, 10*time.Millisecond, time.Minute)
-	checkDuration("head-timeout", c.HeadTimeout, 100*time.Millisecond, 10*time.Minute)
+	checkDuration("head-timeout", c.HeaderTimeout, 100*time.Millisecond, 10*time.Minute)
 	checkDuration("body-timeout", c.BodyTimeout, 100*time.Millisecond, time.Hour)
 	checkDuration("idle-timeout", c.IdleTimeout, 100*time.Millisecond, time.Hour)
-	checkDuration("quiet-timeout", c.QuietTimeout, time.Second, 24*time.Hour)
-	checkDuration("gone-after", c.GoneAfter, 100*time.Millisecond, time.Hour)
+	checkDuration("quiet-timeout", c.ResponseIdleTimeout, time.Second, 24*time.Hour)
+	checkDuration("gone-after", c.HalfCloseTimeout, 100*time.Millisecond, time.Hour)
 	checkDuration("min-body-after", c.MinBodyAfter, time.Second, time.Hour)
 	c.validateTLS(report)
 }

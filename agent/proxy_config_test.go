@@ -20,17 +20,17 @@ func TestValidateNamesEveryInvalidProxyFlag(t *testing.T) {
 		"max-connections": func(r *ProxyConfig) { r.MaxConns = 0 },
 		"max-in-flight":   func(r *ProxyConfig) { r.MaxInFlight = 0 },
 		"max-queue":       func(r *ProxyConfig) { r.MaxQueue = -1 },
-		"max-head":        func(r *ProxyConfig) { r.MaxHead = 10 },
-		"max-fields":      func(r *ProxyConfig) { r.MaxFields = 1 },
-		"max-target":      func(r *ProxyConfig) { r.MaxTarget = r.MaxHead + 1 },
+		"max-head":        func(r *ProxyConfig) { r.MaxHeaderBytes = 10 },
+		"max-fields":      func(r *ProxyConfig) { r.MaxHeaderFields = 1 },
+		"max-target":      func(r *ProxyConfig) { r.MaxTarget = r.MaxHeaderBytes + 1 },
 		"min-body-rate":   func(r *ProxyConfig) { r.MinBodyRate = 0 },
 		"hold":            func(r *ProxyConfig) { r.Hold = time.Hour },
 		"dial-timeout":    func(r *ProxyConfig) { r.DialTimeout = 0 },
-		"head-timeout":    func(r *ProxyConfig) { r.HeadTimeout = time.Millisecond },
+		"head-timeout":    func(r *ProxyConfig) { r.HeaderTimeout = time.Millisecond },
 		"body-timeout":    func(r *ProxyConfig) { r.BodyTimeout = -1 },
 		"idle-timeout":    func(r *ProxyConfig) { r.IdleTimeout = 48 * time.Hour },
-		"quiet-timeout":   func(r *ProxyConfig) { r.QuietTimeout = 0 },
-		"gone-after":      func(r *ProxyConfig) { r.GoneAfter = 0 },
+		"quiet-timeout":   func(r *ProxyConfig) { r.ResponseIdleTimeout = 0 },
+		"gone-after":      func(r *ProxyConfig) { r.HalfCloseTimeout = 0 },
 		"planned-hold":    func(r *ProxyConfig) { r.PlannedHold = time.Hour },
 		"min-body-after":  func(r *ProxyConfig) { r.MinBodyAfter = 0 },
 		"tls-cert":        func(r *ProxyConfig) { r.TLSCert, r.TLSKey = "/nowhere/cert.pem", "/nowhere/key.pem" },
@@ -50,7 +50,7 @@ func TestValidateNamesEveryInvalidProxyFlag(t *testing.T) {
 
 func TestProxyFlagsReachTheProxy(t *testing.T) {
 	defaults := defaultProxyConfig()
-	if d, want := defaults.proxyConfig(), proxy.Default(); d.Hold != 2*time.Second || d.Hold != want.Hold || d.GoneAfter != want.GoneAfter || d.MinBodyAfter != want.MinBodyAfter || d.AccessLog != 0 {
+	if d, want := defaults.proxyConfig(), proxy.Default(); d.Hold != 2*time.Second || d.Hold != want.Hold || d.HalfCloseTimeout != want.HalfCloseTimeout || d.MinBodyAfter != want.MinBodyAfter || d.AccessLog != 0 {
 		t.Errorf("by default %+v", d)
 	}
 	r := defaultProxyConfig()

@@ -40,7 +40,7 @@ func (n *Node) run(ctx context.Context, cfg Config) (err error) {
 
 	n.log = cfg.Logger.With("node", cfg.NodeID)
 	n.deferral = network.LoadPortDeferral(cfg.DataDir)
-	if !cfg.Relieve {
+	if !cfg.TakeOver {
 		return n.startAndServe(ctx, cfg)
 	}
 

@@ -9,15 +9,15 @@ import (
 )
 
 // Certificate is a TLS certificate that the cluster serves, keyed by Names. A user has either
-// uploaded it (Own), or the leader orders it from an ACME server, one name per certificate.
+// uploaded it, or the leader orders it from an ACME server, one name per certificate.
 type Certificate struct {
-	Names []string `json:"names"` // normalized and sorted
-	Own   bool     `json:"own,omitempty"`
-	// Asked is set if a user requested it, whether or not a service has the name among its hosts.
-	Asked bool    `json:"asked,omitempty"`
-	Pair  KeyPair `json:"pair,omitzero"` // zero until it is issued
-	Since int64   `json:"since"`         // timestamp of the pair or of the request, ms
-	By    string  `json:"by,omitempty"`
+	Names    []string `json:"names"` // normalized and sorted
+	Uploaded bool     `json:"own,omitempty"`
+	// Requested is set if a user requested it, whether or not a service has the name among its hosts.
+	Requested bool    `json:"asked,omitempty"`
+	Pair      KeyPair `json:"pair,omitzero"` // zero until it is issued
+	Since     int64   `json:"since"`         // timestamp of the pair or of the request, ms
+	By        string  `json:"by,omitempty"`
 	// Priority decides between uploaded certificates that list the same name: the highest is
 	// served. Among equals, which older releases stored, the one that expires last is served.
 	Priority uint64 `json:"priority,omitempty" level:"12"`
@@ -29,9 +29,9 @@ type Certificate struct {
 	TriedAt int64  `json:"tried_at,omitempty"` // timestamp, ms
 	RetryAt int64  `json:"retry_at,omitempty"` // earliest time (ms) of the next order, or RetryNow
 	Reason  string `json:"reason,omitempty"`   // why the last order failed
-	// Token and Answer are the HTTP-01 challenge and its response, while an order is in progress.
-	Token  string `json:"token,omitempty"`
-	Answer string `json:"answer,omitempty"`
+	// Token and KeyAuthorization are the HTTP-01 challenge and its response, while an order is in progress.
+	Token            string `json:"token,omitempty"`
+	KeyAuthorization string `json:"answer,omitempty"`
 }
 
 // KeyPair is a certificate chain with its private key.
@@ -172,9 +172,9 @@ func checkCertificates(s *State) error {
 			return fmt.Errorf("certificate %d has invalid names %q", i, c.Names)
 		case i > 0 && slices.Compare(s.Certificates[i-1].Names, c.Names) >= 0:
 			return fmt.Errorf("certificates: entry %d is not after entry %d", i, i-1)
-		case c.Own && c.Pair.check() != nil, s.blocksOrders(c) && (c.Tries != 0 || c.Token != "" || c.Asked):
+		case c.Uploaded && c.Pair.check() != nil, s.blocksOrders(c) && (c.Tries != 0 || c.Token != "" || c.Requested):
 			return fmt.Errorf("the uploaded certificate for %q is invalid or has an order", c.Names)
-		case !c.Own && len(c.Names) != 1:
+		case !c.Uploaded && len(c.Names) != 1:
 			return fmt.Errorf("the ACME certificate for %q has more than one name", c.Names)
 		}
 	}

@@ -24,16 +24,16 @@ func TestCertificateLifecycle(t *testing.T) {
 	refuse(PutCertificate{Names: []string{"a.example"}}, ErrOutOfRange)
 	refuse(SetACME{ACME: ACME{Directory: "https://acme.example"}}, ErrOutOfRange)
 
-	s = mustApply(t, s, BeginOrder{Name: "a.example", Tries: 1, Token: "t", Answer: "t.x"})
+	s = mustApply(t, s, BeginOrder{Name: "a.example", Tries: 1, Token: "t", KeyAuthorization: "t.x"})
 	s = mustApply(t, s, EndOrder{Name: "a.example", RetryAt: 60, Reason: "refused"})
 	if c, _ := s.Certificate("a.example"); c.Token != "" || c.RetryAt != 60 || c.Reason != "refused" || c.Tries != 1 {
 		t.Errorf("certificate = %+v, want the failure recorded", c)
 	}
 	s = mustApply(t, s, RequestCertificate{Name: "a.example", By: "alice"})
-	if c, _ := s.Certificate("a.example"); c.Due() != 0 || !c.Asked || c.Tries != 1 {
+	if c, _ := s.Certificate("a.example"); c.Due() != 0 || !c.Requested || c.Tries != 1 {
 		t.Errorf("certificate = %+v, want it requested and due now", c)
 	}
-	s = mustApply(t, s, BeginOrder{Name: "a.example", Tries: 2, Token: "t", Answer: "t.x"})
+	s = mustApply(t, s, BeginOrder{Name: "a.example", Tries: 2, Token: "t", KeyAuthorization: "t.x"})
 	s = mustApply(t, s, EndOrder{Name: "a.example", Pair: issued})
 	if c, _ := s.Certificate("a.example"); !c.Pair.equal(issued) || c.Tries != 0 || c.Reason != "" {
 		t.Errorf("certificate = %+v, want the issued pair and no failures", c)

@@ -20,7 +20,7 @@ func (p KeyPair) ExpiringAt() int64 {
 
 // ACMEPair returns the certificate that the ACME server issued for this entry, if any.
 func (c Certificate) ACMEPair() KeyPair {
-	if c.Own {
+	if c.Uploaded {
 		return c.Fallback
 	}
 	return c.Pair
@@ -32,7 +32,7 @@ func (c Certificate) ACMEPair() KeyPair {
 func (s *State) ACMENames(now int64) []string {
 	names, covered := s.serviceHosts(), map[string]bool{}
 	for _, c := range s.Certificates {
-		if c.Asked {
+		if c.Requested {
 			names = append(names, c.Names...)
 		}
 		if s.replacesOrders(c, now) {
@@ -55,7 +55,7 @@ func (s *State) ACMENames(now int64) []string {
 
 // replacesOrders reports whether c is an uploaded certificate whose names are not ordered at now (ms).
 func (s *State) replacesOrders(c Certificate, now int64) bool {
-	if !c.Own {
+	if !c.Uploaded {
 		return false
 	}
 	if now < c.Pair.ExpiringAt() {
@@ -68,14 +68,14 @@ func (s *State) replacesOrders(c Certificate, now int64) bool {
 // blocksOrders reports whether an entry cannot hold the state of an order. An uploaded certificate
 // for a single name has the same key as the order for that name, and older releases keep only one.
 func (s *State) blocksOrders(c Certificate) bool {
-	return c.Own && s.AtLevel() < certificatePriorityLevel
+	return c.Uploaded && s.AtLevel() < certificatePriorityLevel
 }
 
 // PreferredCertificate returns the uploaded certificate that is served among those that list name
 // and have not expired at now (ms). The proxy makes the same choice for each handshake.
 func (s *State) PreferredCertificate(name string, now int64) (best Certificate, found bool) {
 	for _, c := range s.Certificates {
-		if !c.Own || c.Pair.Until <= now || !slices.Contains(c.Names, name) {
+		if !c.Uploaded || c.Pair.Until <= now || !slices.Contains(c.Names, name) {
 			continue
 		}
 		if !found || cmp.Or(cmp.Compare(c.Priority, best.Priority), cmp.Compare(c.Pair.Until, best.Pair.Until)) > 0 {
@@ -89,7 +89,7 @@ func (s *State) PreferredCertificate(name string, now int64) (best Certificate, 
 func (s *State) hasLaterUpload(c Certificate) bool {
 	isListed := func(name string) bool { return slices.Contains(c.Names, name) }
 	return slices.ContainsFunc(s.Certificates, func(other Certificate) bool {
-		isRival := other.Own && !slices.Equal(other.Names, c.Names) && slices.ContainsFunc(other.Names, isListed)
+		isRival := other.Uploaded && !slices.Equal(other.Names, c.Names) && slices.ContainsFunc(other.Names, isListed)
 		return isRival && other.Priority >= c.Priority
 	})
 }

@@ -74,9 +74,9 @@ func TestExpiringUploadGetsFallback(t *testing.T) {
 	s.Stamp = own.ExpiringAt()
 	issued := KeyPair{Chain: []byte("issued"), Key: "issued", From: s.Stamp, Until: s.Stamp + 900_000}
 	s = mustApply(t, s, RequestCertificate{Name: "a.example"})
-	s = mustApply(t, s, BeginOrder{Name: "a.example", Tries: 1, Token: "t", Answer: "t.x"})
+	s = mustApply(t, s, BeginOrder{Name: "a.example", Tries: 1, Token: "t", KeyAuthorization: "t.x"})
 	s = mustApply(t, s, EndOrder{Name: "a.example", Pair: issued})
-	if c, _ := s.Certificate("a.example"); !c.Own || !c.Pair.equal(own) || !c.Fallback.equal(issued) || c.Due() != issued.From+600_000 {
+	if c, _ := s.Certificate("a.example"); !c.Uploaded || !c.Pair.equal(own) || !c.Fallback.equal(issued) || c.Due() != issued.From+600_000 {
 		t.Errorf("entry = %+v, want the uploaded certificate, and a fallback that is renewed after two thirds of its lifetime", c)
 	}
 }

@@ -9,8 +9,8 @@ func clusterRestoreSamples() map[string]Command {
 	project := Project{Name: "shop", Isolated: true, Settings: ProjectSettings{CallAll: true}, Index: 2, Created: 1, Names: names, Upgraded: 3,
 		OutsideNames: names, KeptVolumes: names, KeptServices: names, DeletableVolumes: names, Preview: Preview{Parent: "p", Name: "n", Expires: 4,
 			Removing: true, Data: PreviewData{Requested: true, Failure: "full"}, Sleep: PreviewSleep{LastUsed: 5, Asleep: true, Woke: 6, NoRoom: "full"}}}
-	certificate := Certificate{Names: []string{"shop.example"}, Own: true, Asked: true, Pair: pair, Fallback: pair, Priority: 1, Since: 2, By: "bob",
-		Tries: 1, TriedAt: 3, RetryAt: 4, Reason: "refused", Token: "t", Answer: "a"}
+	certificate := Certificate{Names: []string{"shop.example"}, Uploaded: true, Requested: true, Pair: pair, Fallback: pair, Priority: 1, Since: 2, By: "bob",
+		Tries: 1, TriedAt: 3, RetryAt: 4, Reason: "refused", Token: "t", KeyAuthorization: "a"}
 	return map[string]Command{
 		"240-request-export": RequestExport{By: "alice"},
 		"241-report-export": ReportExport{Node: "n1", Repository: "r1", Index: 9, ID: "4f2a9c1e", At: 1_700_000_000_000, Digest: "ab12",

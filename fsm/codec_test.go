@@ -71,7 +71,7 @@ func TestGoldenCommands(t *testing.T) {
 }
 
 // setByApply lists the fields that a command carries but apply overwrites.
-var setByApply = map[string]bool{"Node.Labels": true, "Node.Status": true, "Node.Reason": true, "Node.Since": true, "Node.Index": true, "Node.DrainDeadline": true, "Node.Leaves": true, reflect.TypeFor[User]().Name() + ".Since": true,
+var setByApply = map[string]bool{"Node.Labels": true, "Node.Status": true, "Node.Reason": true, "Node.Since": true, "Node.Index": true, "Node.DrainDeadline": true, "Node.DiedLeaving": true, reflect.TypeFor[User]().Name() + ".Since": true,
 	"Node.SharesVolumes": true, "Node.VolumesUnknown": true, "Node.AbandonData": true, "Node.MemoryMiB": true, "Node.Rebooting": true,
 	"Preview.NameWasListed": true, "Preview.Rehearsal": true, "Preview.OpenedBackup": true, "Node.Joined": true,
 	"Node.Impaired": true, "Node.SilentSince": true}
@@ -126,12 +126,12 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 			Authorities: []Authority{{Digest: "5fe1", Cert: []byte{0x30, 1}, Key: []byte{1, 2}, Since: 1_700_000_000_000}}, Signer: "5fe1", Index: 80,
 			Gossip:  []GossipKey{{ID: "a1", Key: []byte{1, 3}, Since: 1_700_000_000_000}},
 			Token:   JoinToken{Digest: "d16e", Secret: []byte{1, 4}, Expires: 1_700_086_400_000, Uses: 16, Since: 1_700_000_000_000},
-			People:  []User{{Name: "bob", Role: RoleDeploy, Key: "88bb", Until: 1_731_536_000_000, Since: 1_700_000_000_000, By: "alice"}},
+			Users:   []User{{Name: "bob", Role: RoleDeploy, Key: "88bb", Until: 1_731_536_000_000, Since: 1_700_000_000_000, By: "alice"}},
 			Revoked: []Revocation{{Key: "99cc", Node: "n9", Until: 1_700_000_900_000}},
 		},
 	}
 	later := &State{Applied: 1, Trust: Trust{Revoked: []Revocation{{Key: "99cc", Node: "n9", Since: 1_700_000_000_000, Left: true, Lost: true}}}}
-	leaves := &State{Applied: 1, Nodes: []Node{{ID: "n1", Status: NodeDead, Leaves: true}}}
+	leaves := &State{Applied: 1, Nodes: []Node{{ID: "n1", Status: NodeDead, DiedLeaving: true}}}
 	second := samples()["05-put-service-level-2"].(PutService).Spec
 	level2 := &State{
 		Level: 2, Applied: 9,
@@ -166,16 +166,16 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 	level7 := &State{
 		Level: 7, Applied: 9, ACME: samples()["50-set-acme"].(SetACME).ACME,
 		Certificates: []Certificate{
-			{Names: []string{"*.shop.example", "shop.example"}, Own: true, Pair: samples()["55-end-order"].(EndOrder).Pair, Since: 1_700_000_000_000, By: "alice"},
-			{Names: []string{"www.shop.example"}, Asked: true, Since: 1_700_000_000_000, Tries: 2, TriedAt: 1_700_000_000_000, RetryAt: 1_700_000_060_000, Reason: "connection refused", Token: "tok", Answer: "tok.thumb"},
+			{Names: []string{"*.shop.example", "shop.example"}, Uploaded: true, Pair: samples()["55-end-order"].(EndOrder).Pair, Since: 1_700_000_000_000, By: "alice"},
+			{Names: []string{"www.shop.example"}, Requested: true, Since: 1_700_000_000_000, Tries: 2, TriedAt: 1_700_000_000_000, RetryAt: 1_700_000_060_000, Reason: "connection refused", Token: "tok", KeyAuthorization: "tok.thumb"},
 		},
 	}
 	seventh := samples()["05-put-service-level-7"].(PutService).Spec
 	containerSettings := &State{Level: 7, Applied: 9, Services: []Service{{Name: "acts", Spec: seventh, Revisions: []Revision{{Number: 1, Build: 1, Spec: seventh}}}}}
 	eighth, private := samples()["05-put-service-level-8"].(PutService).Spec, samples()["05-put-service-private"].(PutService).Spec
-	level8 := &State{Level: 8, Applied: 9, Inside: 3, Nodes: []Node{{ID: "n1", Addr: "10.0.0.1", Labels: "disk=ssd,zone=a"}}, Services: []Service{
-		{Name: "acts", Spec: eighth, Inside: 1, Task: Task{Build: 1, Attempt: 2, Node: "n1", Phase: Stopped, Good: true, Reason: "exit code 0"}, Revisions: []Revision{{Number: 1, Build: 1, Spec: eighth}}},
-		{Name: "users", Spec: private, Inside: 3, Revisions: []Revision{{Number: 1, Build: 1, Spec: private}}},
+	level8 := &State{Level: 8, Applied: 9, LastAddressNumber: 3, Nodes: []Node{{ID: "n1", Addr: "10.0.0.1", Labels: "disk=ssd,zone=a"}}, Services: []Service{
+		{Name: "acts", Spec: eighth, AddressNumber: 1, Task: Task{Build: 1, Attempt: 2, Node: "n1", Phase: Stopped, Good: true, Reason: "exit code 0"}, Revisions: []Revision{{Number: 1, Build: 1, Spec: eighth}}},
+		{Name: "users", Spec: private, AddressNumber: 3, Revisions: []Revision{{Number: 1, Build: 1, Spec: private}}},
 	}}
 	ninth := samples()["05-put-service-level-9"].(PutService).Spec
 	level9 := &State{Level: 9, Applied: 9, Services: []Service{

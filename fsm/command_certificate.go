@@ -38,11 +38,11 @@ type RemoveCertificate struct {
 // challenge response to serve. RetryAt is when the next order may start if this leader never
 // finishes.
 type BeginOrder struct {
-	Name    string `json:"name" level:"7"`
-	Tries   int    `json:"tries"`
-	RetryAt int64  `json:"retry_at,omitempty"`
-	Token   string `json:"token,omitempty"`
-	Answer  string `json:"answer,omitempty"`
+	Name             string `json:"name" level:"7"`
+	Tries            int    `json:"tries"`
+	RetryAt          int64  `json:"retry_at,omitempty"`
+	Token            string `json:"token,omitempty"`
+	KeyAuthorization string `json:"answer,omitempty"`
 }
 
 // EndOrder records the result of an order: a certificate, or a reason and the time of the next
@@ -102,7 +102,7 @@ func (c PutCertificate) apply(d *draft) (any, error) {
 	if err := c.Pair.check(); err != nil {
 		return nil, err
 	}
-	if old, ok := d.Certificate(c.Names...); ok && old.Own && old.Pair.equal(c.Pair) {
+	if old, ok := d.Certificate(c.Names...); ok && old.Uploaded && old.Pair.equal(c.Pair) {
 		return nil, d.preferCertificate(old)
 	}
 	if err := d.CheckHTTPSPort(); err != nil {
@@ -112,7 +112,7 @@ func (c PutCertificate) apply(d *draft) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	*x = Certificate{Names: c.Names, Own: true, Pair: c.Pair, Since: d.Stamp, By: truncate(c.By), Priority: d.nextCertificatePriority()}
+	*x = Certificate{Names: c.Names, Uploaded: true, Pair: c.Pair, Since: d.Stamp, By: truncate(c.By), Priority: d.nextCertificatePriority()}
 	d.addEvent("certificate", "", 0, "", describeCertificate(c.Names, c.Pair))
 	return nil, nil
 }
@@ -141,7 +141,7 @@ func (c RequestCertificate) apply(d *draft) (any, error) {
 
 	old, exists := d.Certificate(c.Name)
 	switch {
-	case exists && old.Own && (d.blocksOrders(old) || d.Stamp < old.Pair.ExpiringAt()):
+	case exists && old.Uploaded && (d.blocksOrders(old) || d.Stamp < old.Pair.ExpiringAt()):
 		return nil, fmt.Errorf("%w: %s has an uploaded certificate: remove it first with 'orchctl cert rm'", ErrExists, c.Name)
 	case old.RetryAt == RetryNow:
 		return nil, nil
@@ -153,7 +153,7 @@ func (c RequestCertificate) apply(d *draft) (any, error) {
 	}
 
 	x.By, x.RetryAt = truncate(c.By), RetryNow
-	x.Asked = old.Asked || !slices.Contains(d.serviceHosts(), c.Name) // otherwise it is removed once no service has the name
+	x.Requested = old.Requested || !slices.Contains(d.serviceHosts(), c.Name) // otherwise it is removed once no service has the name
 	d.addEventAbout("certificate-asked", c.Name, "", c.Name)
 	return nil, nil
 }
@@ -175,7 +175,7 @@ func (o BeginOrder) apply(d *draft) (any, error) {
 	}
 
 	sameAttempt := old.Tries == o.Tries && old.RetryAt == o.RetryAt
-	sameChallenge := old.Token == o.Token && old.Answer == o.Answer
+	sameChallenge := old.Token == o.Token && old.KeyAuthorization == o.KeyAuthorization
 	if exists && sameAttempt && sameChallenge {
 		return nil, nil
 	}
@@ -189,7 +189,7 @@ func (o BeginOrder) apply(d *draft) (any, error) {
 	x.RetryAt = o.RetryAt
 	x.TriedAt = d.Stamp
 	x.Token = o.Token
-	x.Answer = o.Answer
+	x.KeyAuthorization = o.KeyAuthorization
 	return nil, nil
 }
 
@@ -215,7 +215,7 @@ func (o EndOrder) apply(d *draft) (any, error) {
 	}
 
 	x.Token = ""
-	x.Answer = ""
+	x.KeyAuthorization = ""
 	x.RetryAt = o.RetryAt
 	x.Reason = truncate(o.Reason)
 	if d.ACME.Directory != "" {
@@ -227,7 +227,7 @@ func (o EndOrder) apply(d *draft) (any, error) {
 		return nil, nil
 	}
 
-	if x.Own {
+	if x.Uploaded {
 		x.Fallback, x.Tries = o.Pair, 0
 	} else {
 		x.Pair = o.Pair

@@ -115,7 +115,7 @@ func (c RestoreCertificate) apply(d *draft) (any, error) {
 		return nil, err
 	}
 
-	*x = Certificate{Names: slices.Clone(saved.Names), Own: saved.Own, Asked: saved.Asked, Pair: saved.Pair, Fallback: saved.Fallback,
+	*x = Certificate{Names: slices.Clone(saved.Names), Uploaded: saved.Uploaded, Requested: saved.Requested, Pair: saved.Pair, Fallback: saved.Fallback,
 		Priority: saved.Priority, Since: d.Stamp, By: truncate(c.By)}
 	d.addEvent("certificate", "", 0, "", describeCertificate(saved.Names, saved.Pair))
 	return nil, nil

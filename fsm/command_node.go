@@ -183,7 +183,7 @@ func (s SetNodeStatus) apply(d *draft) (any, error) {
 
 	d.Nodes = slices.Clone(d.Nodes)
 	n := &d.Nodes[i]
-	n.Leaves = n.LeaveRequested() && s.Status == NodeDead
+	n.DiedLeaving = n.LeaveRequested() && s.Status == NodeDead
 	n.Status = s.Status
 	n.Reason = truncate(s.Reason)
 	n.Since = d.Stamp

@@ -88,7 +88,7 @@ func (c PurgePreview) apply(d *draft) (any, error) {
 
 	hosts, inUse := d.previewHosts(p), d.serviceHosts()
 	d.Certificates = filter(d.Certificates, func(c Certificate) bool {
-		return c.Own || c.Asked || !slices.Contains(hosts, c.Names[0]) || slices.Contains(inUse, c.Names[0])
+		return c.Uploaded || c.Requested || !slices.Contains(hosts, c.Names[0]) || slices.Contains(inUse, c.Names[0])
 	})
 
 	services := d.SeparatedNames(p.Name).Services

@@ -21,7 +21,7 @@ type PutToken struct {
 
 // Grant gives a user access, or changes an existing user's role or key.
 type Grant struct {
-	Person User `json:"person"` // without Since
+	User User `json:"person"` // without Since
 }
 
 // Revoke revokes a user's access.
@@ -67,7 +67,7 @@ func (DropAuthority) Kind() Kind { return KindDropAuthority }
 func (SetGossipKeys) Kind() Kind { return KindSetGossipKeys }
 
 func (p PutToken) author() string      { return p.By }
-func (g Grant) author() string         { return g.Person.By }
+func (g Grant) author() string         { return g.User.By }
 func (r Revoke) author() string        { return r.By }
 func (aa AddAuthority) author() string { return aa.By }
 func (k SetGossipKeys) author() string { return k.By }
@@ -154,7 +154,7 @@ func (p PutToken) apply(d *draft) (any, error) {
 }
 
 func (g Grant) apply(d *draft) (any, error) {
-	p := g.Person
+	p := g.User
 	if p.Name == "" || p.Key == "" || !p.Role.Valid() {
 		return nil, fmt.Errorf("%w: a grant needs a name, a key and a role of read, deploy or admin, not %q", ErrOutOfRange, p.Role)
 	}
@@ -162,23 +162,23 @@ func (g Grant) apply(d *draft) (any, error) {
 		return nil, err
 	}
 
-	i, ok := findUser(d.Trust.People, p.Name)
+	i, ok := findUser(d.Trust.Users, p.Name)
 	if ok {
-		p.Since = d.Trust.People[i].Since
-		if p == d.Trust.People[i] {
+		p.Since = d.Trust.Users[i].Since
+		if p == d.Trust.Users[i] {
 			return nil, nil
 		}
 	}
-	if !ok && len(d.Trust.People) >= MaxUsers {
+	if !ok && len(d.Trust.Users) >= MaxUsers {
 		return nil, fmt.Errorf("%w: the limit of %d users is reached: revoke one first with 'orchctl revoke NAME'", ErrOutOfRange, MaxUsers)
 	}
 
 	p.Since = d.Stamp
-	d.Trust.People = slices.Clone(d.Trust.People)
+	d.Trust.Users = slices.Clone(d.Trust.Users)
 	if ok {
-		d.Trust.People[i] = p
+		d.Trust.Users[i] = p
 	} else {
-		d.Trust.People = slices.Insert(d.Trust.People, i, p)
+		d.Trust.Users = slices.Insert(d.Trust.Users, i, p)
 	}
 
 	reason := fmt.Sprintf("%s has the role %s", p.Name, p.Role)
@@ -190,11 +190,11 @@ func (g Grant) apply(d *draft) (any, error) {
 }
 
 func (r Revoke) apply(d *draft) (any, error) {
-	i, ok := findUser(d.Trust.People, r.Name)
+	i, ok := findUser(d.Trust.Users, r.Name)
 	if !ok {
 		return nil, fmt.Errorf("%w: %q", ErrNoSuchUser, r.Name)
 	}
-	d.Trust.People = slices.Delete(slices.Clone(d.Trust.People), i, i+1)
+	d.Trust.Users = slices.Delete(slices.Clone(d.Trust.Users), i, i+1)
 	d.addEvent("revoked", "", 0, "", r.Name)
 	return nil, nil
 }

@@ -129,7 +129,7 @@ func TestKeptVariablesCountInTheShare(t *testing.T) {
 	c := shopAtLevel(t, IntegrityLevel)
 	p, _ := c.Project("shop")
 	c.do(PutProject{Name: "shop", Isolated: true, Base: p.Index, Settings: ProjectSettings{MaxShare: 1}},
-		Grant{Person: User{Name: "ci", Role: RoleDeploy, Key: "88bb", Projects: NewUserScope("shop")}})
+		Grant{User: User{Name: "ci", Role: RoleDeploy, Key: "88bb", Projects: NewUserScope("shop")}})
 	large := strings.Repeat("x", 50_000)
 	c.do(c.setKept(large, "mail"))
 	more, unset := c.setKept(large, "feed"), c.setKept("", "mail")

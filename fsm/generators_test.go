@@ -262,7 +262,7 @@ func drawCertificates(t *rapid.T, s *State) Command {
 	}, func() Command {
 		return RemoveCertificate{Names: []string{name}, Reason: drawReason(t), By: drawReason(t)}
 	}, func() Command {
-		return BeginOrder{Name: name, Tries: drawUniform(t, 5), RetryAt: s.Stamp + 1000, Token: oneOf(t, "", "t1"), Answer: "x"}
+		return BeginOrder{Name: name, Tries: drawUniform(t, 5), RetryAt: s.Stamp + 1000, Token: oneOf(t, "", "t1"), KeyAuthorization: "x"}
 	}, func() Command {
 		return EndOrder{Name: name, Pair: pair, RetryAt: s.Stamp + 1000, Reason: drawReason(t)}
 	})()

@@ -115,10 +115,10 @@ func checkRevisions(s *State) error {
 func checkServiceAddresses(s *State) error {
 	owners := map[int]string{}
 	for _, sv := range s.Services {
-		if other, taken := owners[sv.Inside]; taken && sv.Inside != 0 {
-			return fmt.Errorf("%s and %s share the internal address %d", other, sv.Name, sv.Inside)
+		if other, taken := owners[sv.AddressNumber]; taken && sv.AddressNumber != 0 {
+			return fmt.Errorf("%s and %s share the internal address %d", other, sv.Name, sv.AddressNumber)
 		}
-		owners[sv.Inside] = sv.Name
+		owners[sv.AddressNumber] = sv.Name
 
 		for _, number := range sv.ReplicaAddresses {
 			if other, taken := owners[number]; taken {

@@ -101,7 +101,7 @@ func TestCommandsThatWouldHarmAPreviewAreRefused(t *testing.T) {
 		"cannot be adopted":        PutService{Spec: mounting(privateSpec("blog", "db"), "data")},
 		"deleted with it":          PutService{Spec: mounting(privateSpec("blog", "cron"), "shop-pr-data"), Share: true},
 		"sleeps and expires":       PutService{Spec: dependent},
-		"use --previews-of shop":   Grant{Person: User{Name: "ci", Role: RoleDeploy, Key: "k", Projects: "shop-pr"}},
+		"use --previews-of shop":   Grant{User: User{Name: "ci", Role: RoleDeploy, Key: "k", Projects: "shop-pr"}},
 	} {
 		wantApplyError(t, s, c, want)
 	}
@@ -120,7 +120,7 @@ func TestPreviewsPrefixFollowsTheRecord(t *testing.T) {
 	mail := isolatedSpec("staging", "mail")
 	mail.SharedWith = []string{"previews:shop"}
 	s := applyAll(t, clusterWithPreview(t), PutProject{Name: "shop-x", Isolated: true}, PutService{Spec: mail},
-		Grant{Person: User{Name: "ci", Role: RoleDeploy, Key: "k", Projects: "previews:shop"}})
+		Grant{User: User{Name: "ci", Role: RoleDeploy, Key: "k", Projects: "previews:shop"}})
 	for _, project := range []string{"shop-pr", "shop", "shop-x", "shop-none", "previews:shop"} {
 		isPreview := project == "shop-pr"
 		if UserScope("previews:shop").Covers(s, project) != isPreview || UserScope("shop").Covers(s, project) != (isPreview || project == "shop") {
@@ -132,8 +132,8 @@ func TestPreviewsPrefixFollowsTheRecord(t *testing.T) {
 	}
 	s = applyAll(t, s, RemovePreview{Parent: "shop", Name: "pr"}, PurgePreview{Project: "shop-pr"},
 		RemoveService{Name: "db"}, RemoveService{Name: "web"}, RemoveVolume{Key: "data"}, RemoveProject{Name: "shop"})
-	if sv, _ := s.Service("staging-mail"); len(sv.Spec.SharedWith)+len(s.Trust.People) > 0 {
-		t.Errorf("shared_with = %q, users = %+v; want none after the parent's removal", sv.Spec.SharedWith, s.Trust.People)
+	if sv, _ := s.Service("staging-mail"); len(sv.Spec.SharedWith)+len(s.Trust.Users) > 0 {
+		t.Errorf("shared_with = %q, users = %+v; want none after the parent's removal", sv.Spec.SharedWith, s.Trust.Users)
 	}
 }
 

@@ -47,8 +47,8 @@ func TestPublicPortBelongsToOneService(t *testing.T) {
 // immediately.
 func TestServicesGetUniqueAddresses(t *testing.T) {
 	s := mustApply(t, twoNodeCluster(t), putWithRoutes("bbb", "/b"))
-	if sv, _ := s.Service("bbb"); sv.Inside != 0 {
-		t.Errorf("before the level it has number %d", sv.Inside)
+	if sv, _ := s.Service("bbb"); sv.AddressNumber != 0 {
+		t.Errorf("before the level it has number %d", sv.AddressNumber)
 	}
 	s = mustApply(t, s, SetLevel{Level: NewestLevel, Seen: 1 << 20})
 	s = mustApply(t, s, putWithRoutes("ccc", "/c"))
@@ -56,7 +56,7 @@ func TestServicesGetUniqueAddresses(t *testing.T) {
 	s = mustApply(t, s, putWithRoutes("ddd", "/d"))
 	got := map[string]int{}
 	for _, sv := range s.Services {
-		got[sv.Name] = sv.Inside
+		got[sv.Name] = sv.AddressNumber
 	}
 	if got["acts"] != 1 || got["bbb"] != 2 || got["ddd"] != 4 {
 		t.Errorf("the numbers are %v", got)

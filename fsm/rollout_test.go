@@ -295,7 +295,7 @@ func TestLeavingNodeStillLeavesAfterDying(t *testing.T) {
 	to := func(status NodeStatus, leaves bool) {
 		t.Helper()
 		s = mustApply(t, s, SetNodeStatus{ID: "n1", Seen: s.Applied, Status: status})
-		if n, _ := s.Node("n1"); n.LeaveRequested() != leaves || n.Leaving() != leaves || n.Leaves && n.Status != NodeDead {
+		if n, _ := s.Node("n1"); n.LeaveRequested() != leaves || n.Leaving() != leaves || n.DiedLeaving && n.Status != NodeDead {
 			t.Errorf("%s, to leave %t: %+v", status, leaves, n)
 		}
 	}
@@ -305,9 +305,9 @@ func TestLeavingNodeStillLeavesAfterDying(t *testing.T) {
 	to(NodeDead, true)
 	to(NodeDead, true) // repeated
 	n, _ := s.Node("n1")
-	n.Leaves, n.Version = false, "2"
+	n.DiedLeaving, n.Version = false, "2"
 	s = mustApply(t, s, PutNode{Node: n})
-	if n, _ := s.Node("n1"); !n.Leaves {
+	if n, _ := s.Node("n1"); !n.DiedLeaving {
 		t.Errorf("after PutNode: %+v, want it still leaving", n)
 	}
 	to(NodeDraining, true)

@@ -105,7 +105,7 @@ func samples() map[string]Command {
 		"51-put-certificate":     PutCertificate{Names: []string{"*.shop.example", "shop.example"}, Pair: pair, By: "alice"},
 		"52-ask-certificate":     RequestCertificate{Name: "shop.example", By: "alice"},
 		"53-remove-certificate":  RemoveCertificate{Names: []string{"shop.example"}, Reason: "nobody needs it", By: "alice"},
-		"54-begin-order":         BeginOrder{Name: "shop.example", Tries: 2, RetryAt: 1_700_000_060_000, Token: "tok", Answer: "tok.thumb"},
+		"54-begin-order":         BeginOrder{Name: "shop.example", Tries: 2, RetryAt: 1_700_000_060_000, Token: "tok", KeyAuthorization: "tok.thumb"},
 		"55-end-order":           EndOrder{Name: "shop.example", Pair: pair},
 		"55-end-order-paused":    EndOrder{Name: "shop.example", RetryAt: 1_700_000_060_000, Reason: "maintenance", PauseUntil: 1_700_000_060_000},
 		"55-end-order-failed":    EndOrder{Name: "shop.example", RetryAt: 1_700_000_060_000, Reason: "connection refused"},
@@ -123,7 +123,7 @@ func samples() map[string]Command {
 		"18-note-by":            Note{What: "transferred", By: "alice"},
 		"30-admit":              Admit{Node: Node{ID: "n2", Addr: "10.0.0.2", APIAddr: "10.0.0.2:7480", RaftAddr: "10.0.0.2:7481", GossipAddr: "10.0.0.2:7482", ProxyAddr: "10.0.0.2:80", Version: "1.0", Key: "77aa"}, Token: token.Digest},
 		"31-put-token":          PutToken{Token: token, By: "alice"},
-		"32-grant":              Grant{Person: User{Name: "bob", Role: RoleDeploy, Key: "88bb", Until: 1_731_536_000_000, By: "alice"}},
+		"32-grant":              Grant{User: User{Name: "bob", Role: RoleDeploy, Key: "88bb", Until: 1_731_536_000_000, By: "alice"}},
 		"33-revoke":             Revoke{Name: "bob", By: "alice"},
 		"34-add-authority":      AddAuthority{Seen: 12, Authority: authority, By: "alice"},
 		"35-set-signer":         SetSigner{Seen: 13, Digest: authority.Digest},
@@ -250,7 +250,7 @@ func samples() map[string]Command {
 		"40-keep-image-level-18":  KeepImage{Key: "1:a0b1", Name: "app:latest", Project: "shop"},
 		"181-remove-project":      RemoveProject{Name: "shop", By: "alice"},
 		"182-define-names":        DefineNames{Project: "shop", Names: []string{"cache"}, Complete: true, By: "alice", Deletable: map[string]bool{"data": true}, Volumes: []string{"files"}},
-		"32-grant-level-18-scope": Grant{Person: User{Name: "ci", Role: RoleDeploy, Key: "k", Projects: NewUserScope("shop", "blog")}},
+		"32-grant-level-18-scope": Grant{User: User{Name: "ci", Role: RoleDeploy, Key: "k", Projects: NewUserScope("shop", "blog")}},
 
 		"37-set-gossip-keys": SetGossipKeys{Seen: 15, Keys: []GossipKey{gossip}, Reason: "a new key is read", By: "alice"},
 	}

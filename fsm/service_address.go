@@ -13,16 +13,16 @@ const maxReservedAddresses = 256
 // so a new service of the same name must get it again, and no other should.
 type ReservedAddress struct {
 	Service string `json:"service"`
-	Number  int    `json:"number"` // as Service.Inside
+	Number  int    `json:"number"` // as Service.AddressNumber
 }
 
 // reserveAddress keeps the address of a service that is being deleted.
 func (d *draft) reserveAddress(s Service) {
-	if d.AtLevel() < 12 || s.Inside == 0 {
+	if d.AtLevel() < 12 || s.AddressNumber == 0 {
 		return
 	}
 	kept := d.ReservedAddresses[max(0, len(d.ReservedAddresses)+1-maxReservedAddresses):]
-	d.ReservedAddresses = append(slices.Clone(kept), ReservedAddress{Service: s.Name, Number: s.Inside})
+	d.ReservedAddresses = append(slices.Clone(kept), ReservedAddress{Service: s.Name, Number: s.AddressNumber})
 	for i, number := range s.ReplicaAddresses {
 		d.ReservedAddresses = append(d.ReservedAddresses, ReservedAddress{Service: replicaReservation(s.Name, i+1), Number: number})
 	}
@@ -34,8 +34,8 @@ func (d *draft) assignAddresses() {
 		return
 	}
 	for i := range d.Services {
-		if s := &d.Services[i]; s.Inside == 0 {
-			s.Inside = d.allocateAddress(s.Name)
+		if s := &d.Services[i]; s.AddressNumber == 0 {
+			s.AddressNumber = d.allocateAddress(s.Name)
 		}
 	}
 	d.assignReplicaAddresses()
@@ -51,7 +51,7 @@ func (d *draft) allocateAddress(service string) int {
 
 	taken := map[int]bool{}
 	for _, s := range d.Services {
-		taken[s.Inside] = true
+		taken[s.AddressNumber] = true
 		for _, number := range s.ReplicaAddresses {
 			taken[number] = true
 		}
@@ -62,8 +62,8 @@ func (d *draft) allocateAddress(service string) int {
 	}
 
 	for range MaxServiceAddress {
-		if d.Inside = d.Inside%MaxServiceAddress + 1; !taken[d.Inside] {
-			return d.Inside
+		if d.LastAddressNumber = d.LastAddressNumber%MaxServiceAddress + 1; !taken[d.LastAddressNumber] {
+			return d.LastAddressNumber
 		}
 	}
 

@@ -11,7 +11,7 @@ func addressOf(t *testing.T, s *State, service string) int {
 	if !ok {
 		t.Fatalf("service %s does not exist", service)
 	}
-	return sv.Inside
+	return sv.AddressNumber
 }
 
 func TestDeletedServiceGetsItsAddressBack(t *testing.T) {
@@ -30,14 +30,14 @@ func TestReservedAddressIsUsedLast(t *testing.T) {
 	s := mustApply(t, &State{}, InitCluster{ClusterID: "c1", Level: 12})
 	s = mustApply(t, mustApply(t, s, putWithRoutes("users", "/u")), RemoveService{Name: "users"})
 	wrapped := *s
-	wrapped.Inside = MaxServiceAddress
+	wrapped.LastAddressNumber = MaxServiceAddress
 	if got := addressOf(t, mustApply(t, &wrapped, putWithRoutes("shop", "/s")), "shop"); got != 2 {
 		t.Errorf("after a full rotation the address = %d, want 2, because 1 is reserved", got)
 	}
 
 	full := draft{State: *s}
 	for n := 2; n <= MaxServiceAddress; n++ {
-		full.Services = append(full.Services, Service{Inside: n})
+		full.Services = append(full.Services, Service{AddressNumber: n})
 	}
 	if got := full.allocateAddress("shop"); got != 1 {
 		t.Errorf("with no free address the address = %d, want the reserved 1", got)

@@ -10,7 +10,7 @@ func level12Snapshots() map[string]*State {
 	return map[string]*State{
 		"snapshot-certificate-fallback": {Level: 12, Applied: 9,
 			ACME:         ACME{Directory: "https://acme.example/dir", Key: "sealed:00", PausedUntil: 1_700_000_060_000},
-			Certificates: []Certificate{{Names: []string{"shop.example"}, Own: true, Pair: pair, Priority: 2, Fallback: pair}},
+			Certificates: []Certificate{{Names: []string{"shop.example"}, Uploaded: true, Pair: pair, Priority: 2, Fallback: pair}},
 		},
 		"snapshot-container-options": {Level: 12, Applied: 9, Services: []Service{
 			{Name: "db", Spec: options, Revisions: []Revision{{Number: 1, Build: 1, Spec: options}}},
@@ -25,7 +25,7 @@ func level12Snapshots() map[string]*State {
 			Containers: []Container{{Service: "web", Number: 1, Generation: 3, Node: "n1", Port: 8000, Desired: Running, Observed: Running, Build: 1,
 				WasHealthy: true, Restarts: Restarts{Count: 2, At: 5000, Reason: "exit code 1", Series: 2}}}},
 		"snapshot-node-memory":        {Level: 12, Applied: 9, Nodes: []Node{{ID: "n1", Status: NodeAlive, MemoryMiB: 3900}}},
-		"snapshot-reserved-addresses": {Level: 12, Applied: 9, Inside: 1, ReservedAddresses: []ReservedAddress{{Service: "users", Number: 1}}},
+		"snapshot-reserved-addresses": {Level: 12, Applied: 9, LastAddressNumber: 1, ReservedAddresses: []ReservedAddress{{Service: "users", Number: 1}}},
 	}
 }
 
@@ -54,8 +54,9 @@ func level14Snapshot() *State {
 	db, failure := backupLevelSpec(), BackupFailure{At: at, Count: 2, Reason: "no space"}
 	repository := samples()["110-set-backup-repository"].(SetBackupRepository).Repository
 	return &State{
-		Level: 14, Applied: 50, Inside: 2, Nodes: []Node{{ID: "n1", Status: NodeAlive}, {ID: "n2", Status: NodeAlive}},
-		Services: []Service{{Name: "db", Spec: db, Inside: 1, ReplicaAddresses: []int{2}, Revisions: []Revision{{Number: 1, Build: 1, Spec: db}}}},
+		Level: 14, Applied: 50, LastAddressNumber: 2,
+		Nodes:    []Node{{ID: "n1", Status: NodeAlive}, {ID: "n2", Status: NodeAlive}},
+		Services: []Service{{Name: "db", Spec: db, AddressNumber: 1, ReplicaAddresses: []int{2}, Revisions: []Revision{{Number: 1, Build: 1, Spec: db}}}},
 		Containers: []Container{{Service: "db", Number: 1, Generation: 1, Node: "n1", Port: 8000, Desired: Running, Observed: Running, Build: 1,
 			Ready: true, UnreadyReason: "GET /primary returned 503", Checked: true, CheckedUntil: at}},
 		Volumes: []VolumeRecord{
@@ -117,7 +118,7 @@ func projectSnapshot() *State {
 			OnDefaultNetwork: true}},
 		Images: []KeptImage{{Key: "1:a0b1", Name: "app:latest", ProjectNames: []ProjectImageName{{"shop", "app:latest"}}}},
 		Events: []Event{{Index: 9, Kind: "project-isolated", Project: "shop"}},
-		Trust:  Trust{People: []User{{Name: "ci", Role: RoleDeploy, Key: "k", Projects: "shop"}}},
+		Trust:  Trust{Users: []User{{Name: "ci", Role: RoleDeploy, Key: "k", Projects: "shop"}}},
 		Projects: []Project{{Name: "shop", Isolated: true, Settings: samples()["180-put-project"].(PutProject).Settings, Index: 9, Created: 7,
 			Names: []string{"db"}, Upgraded: 1_700_000_000_000, OutsideNames: []string{"cache"}, KeptVolumes: []string{"data"},
 			KeptServices: []string{"db"}, DeletableVolumes: []string{"data"}}},

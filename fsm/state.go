@@ -91,7 +91,7 @@ type State struct {
 	ACME         ACME          `json:"acme,omitzero" level:"7"`
 	Certificates []Certificate `json:"certificates,omitempty" level:"7"` // by Names
 
-	Inside int `json:"inside,omitempty" level:"8"` // the most recently assigned Service.Inside
+	LastAddressNumber int `json:"inside,omitempty" level:"8"` // the most recently assigned Service.AddressNumber
 
 	ReservedAddresses []ReservedAddress `json:"reserved_addresses,omitempty" level:"12"` // oldest first
 
@@ -172,10 +172,10 @@ type Service struct {
 	Finished []FinishedContainer `json:"finished,omitempty" level:"13"`
 	// Jobs are the records of its scheduled jobs, by name.
 	Jobs []JobState `json:"jobs,omitempty" level:"13"`
-	// Inside is the number of its service discovery address on every node's container network, from
+	// AddressNumber is the number of its service discovery address on every node's container network, from
 	// 1.
-	Inside int `json:"inside,omitempty" level:"8"`
-	// ReplicaAddresses are like Inside for its replicas, from replica 1; see ReplicaAddress.
+	AddressNumber int `json:"inside,omitempty" level:"8"`
+	// ReplicaAddresses are like AddressNumber for its replicas, from replica 1; see ReplicaAddress.
 	ReplicaAddresses []int `json:"replica_addresses,omitempty" level:"14"`
 	// ResponseReports are kept only during a rollout, by Node. Revision.Responses has their sum.
 	ResponseReports []ResponseReport `json:"response_reports,omitempty" level:"15"`
@@ -395,8 +395,8 @@ type Node struct {
 	// DrainDeadline is set while the node is drained. After this time (ms), its containers are
 	// stopped without waiting for stand-ins.
 	DrainDeadline int64 `json:"drain_deadline,omitempty"`
-	// Leaves is set if the node died while it was leaving. It continues to leave when it returns.
-	Leaves bool `json:"leaves,omitempty"`
+	// DiedLeaving is set if the node died while it was leaving. It continues to leave when it returns.
+	DiedLeaving bool `json:"leaves,omitempty"`
 	// Key is the digest of its certificate's public key.
 	Key   string `json:"key,omitempty"`
 	Index uint64 `json:"index"`

@@ -39,7 +39,7 @@ type Trust struct {
 	Index uint64 `json:"index,omitempty"`
 
 	Token   JoinToken    `json:"token,omitzero"`
-	People  []User       `json:"people,omitempty"`  // by Name
+	Users   []User       `json:"people,omitempty"`  // by Name
 	Revoked []Revocation `json:"revoked,omitempty"` // by Key
 }
 
@@ -115,11 +115,11 @@ const (
 
 // User returns the user with that name.
 func (t Trust) User(name string) (User, bool) {
-	i, ok := findUser(t.People, name)
+	i, ok := findUser(t.Users, name)
 	if !ok {
 		return User{}, false
 	}
-	return t.People[i], true
+	return t.Users[i], true
 }
 
 // IsRevoked reports whether a key is revoked.
@@ -164,13 +164,13 @@ func checkTrust(s *State) error {
 	if untrustedSigner || missingSigner {
 		return fmt.Errorf("signing CA %q is not trusted", t.Signer)
 	}
-	if len(t.People) > MaxUsers || len(t.Authorities) > 2 || len(t.Revoked) > MaxRevoked {
-		return fmt.Errorf("limit exceeded: %d users, %d CAs, %d revoked keys", len(t.People), len(t.Authorities), len(t.Revoked))
+	if len(t.Users) > MaxUsers || len(t.Authorities) > 2 || len(t.Revoked) > MaxRevoked {
+		return fmt.Errorf("limit exceeded: %d users, %d CAs, %d revoked keys", len(t.Users), len(t.Authorities), len(t.Revoked))
 	}
 
-	for i := 1; i < len(t.People); i++ {
-		if t.People[i-1].Name >= t.People[i].Name {
-			return fmt.Errorf("user %q is not after %q", t.People[i].Name, t.People[i-1].Name)
+	for i := 1; i < len(t.Users); i++ {
+		if t.Users[i-1].Name >= t.Users[i].Name {
+			return fmt.Errorf("user %q is not after %q", t.Users[i].Name, t.Users[i-1].Name)
 		}
 	}
 

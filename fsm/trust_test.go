@@ -188,7 +188,7 @@ func TestGrants(t *testing.T) {
 	wantRefusal(t, s, Grant{User{Name: "eve", Role: "root", Key: "ke"}}, ErrOutOfRange, "read, deploy or admin")
 	s = mustApply(t, s, Revoke{Name: "bob", By: "ann"})
 	if _, ok := s.Trust.User("bob"); ok || lastEvent(s).By != "ann" {
-		t.Errorf("users = %+v, want bob revoked by ann", s.Trust.People)
+		t.Errorf("users = %+v, want bob revoked by ann", s.Trust.Users)
 	}
 	wantRefusal(t, s, Revoke{Name: "bob"}, ErrNoSuchUser, "bob")
 	for r, may := range map[Role][]bool{RoleRead: {true, false, false}, RoleDeploy: {true, true, false}, RoleAdmin: {true, true, true}, "": {false, false, false}, "x": {false, false, false}} {

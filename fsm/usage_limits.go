@@ -147,7 +147,7 @@ func (s *State) clusterAdvice(u Usages, r resource, scope UserScope) string {
 // hasScopedUser reports whether any scoped user can deploy to a key of Usages.Projects.
 func (s *State) hasScopedUser(account string) bool {
 	parent, isPreviews := strings.CutPrefix(account, appspec.PreviewsPrefix)
-	return slices.ContainsFunc(s.Trust.People, func(user User) bool {
+	return slices.ContainsFunc(s.Trust.Users, func(user User) bool {
 		if !user.Role.Includes(RoleDeploy) {
 			return false
 		}
@@ -219,7 +219,7 @@ func (s *State) UsageNotes() (notes []CodedNote) {
 		}
 		subjects[account] = subject
 
-		if (sv.Inside == 0 || sv.lacksReplicaAddress()) && !sv.Removing && s.AtLevel() >= BackupLevel {
+		if (sv.AddressNumber == 0 || sv.lacksReplicaAddress()) && !sv.Removing && s.AtLevel() >= BackupLevel {
 			const text = "the name of service %s or of a replica has no address, because all %d were taken: " +
 				"remove another service"
 			notes = append(notes, CodedNote{"no-address", fmt.Sprintf(text, sv.Name, MaxServiceAddress), subject})

@@ -16,8 +16,8 @@ func sharedCluster(t *testing.T, level int) *State {
 	previews := ProjectSettings{Previews: PreviewSettings{Domain: "previews.example"}}
 	return applyAll(t, &State{}, InitCluster{ClusterID: "c1", Level: level},
 		PutProject{Name: "prod", Isolated: true, Settings: previews}, PutProject{Name: "stage", Isolated: true},
-		Grant{Person: User{Name: "ci", Role: RoleDeploy, Key: "a", Projects: "stage"}},
-		Grant{Person: User{Name: "pr", Role: RoleDeploy, Key: "b", Projects: appspec.PreviewsPrefix + "prod"}},
+		Grant{User: User{Name: "ci", Role: RoleDeploy, Key: "a", Projects: "stage"}},
+		Grant{User: User{Name: "pr", Role: RoleDeploy, Key: "b", Projects: appspec.PreviewsPrefix + "prod"}},
 		PutPreview{Parent: "prod", Name: "a", Expires: 5}, PutPreview{Parent: "prod", Name: "b", Expires: 5})
 }
 
@@ -141,8 +141,9 @@ func TestServiceGetsAnAddressAsSoonAsOneIsFree(t *testing.T) {
 		t.Error("a removal at a released level has assigned an address")
 	}
 	s := applyAll(t, full, SetLevel{Level: NewestLevel, Seen: full.Applied}, RemoveService{Name: "prod-a"})
-	if sv, _ := s.Service("prod-queue"); sv.Inside == 0 || len(sv.ReplicaAddresses) != 2 || len(noteCodes(s)) > 0 {
-		t.Errorf("addresses = %d and %v with the notes %v, want three and no note", sv.Inside,
+	if sv, _ := s.Service("prod-queue"); sv.AddressNumber == 0 || len(sv.ReplicaAddresses) != 2 ||
+		len(noteCodes(s)) > 0 {
+		t.Errorf("addresses = %d and %v with the notes %v, want three and no note", sv.AddressNumber,
 			sv.ReplicaAddresses, noteCodes(s))
 	}
 }
@@ -282,8 +283,8 @@ func TestPreviewsCannotBlockARehearsal(t *testing.T) {
 
 func TestAdminsRestoreIsLimitedOnlyByTheRoomInTheState(t *testing.T) {
 	s := applyAll(t, sharedCluster(t, NewestLevel), putScaled("", "prod", "a", 500), putScaled("", "prod", "b", 500),
-		Grant{Person: User{Name: "ann", Role: RoleAdmin, Key: "c"}},
-		Grant{Person: User{Name: "dan", Role: RoleDeploy, Key: "d"}})
+		Grant{User: User{Name: "ann", Role: RoleAdmin, Key: "c"}},
+		Grant{User: User{Name: "dan", Role: RoleDeploy, Key: "d"}})
 	restore := putScaled("", "stage", "web", 1)
 	restore.Shadowed = true
 	for by, want := range map[string]string{"root": "", "ann": "", "dan": "1001 container", "ci": "1001 container"} {
@@ -304,7 +305,7 @@ func TestSizesAreNotMeasuredBelowDeploymentLevel(t *testing.T) {
 
 func TestReaderDoesNotLimitAutoscaling(t *testing.T) {
 	s := applyAll(t, sharedCluster(t, NewestLevel), putScaled("", "prod", "web", 1),
-		Grant{Person: User{Name: "reader", Role: RoleRead, Key: "c", Projects: "prod"}})
+		Grant{User: User{Name: "reader", Role: RoleRead, Key: "c", Projects: "prod"}})
 	if sv, _ := s.Service("prod-web"); s.ScaleLimiter()(sv, 500) != 500 {
 		t.Error("a user who cannot deploy limits the project to its share")
 	}

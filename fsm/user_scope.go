@@ -105,7 +105,7 @@ func (s *State) checkGrantScope(user User) error {
 
 // UsersOf returns the names of the users who are scoped to a project or its previews.
 func (t Trust) UsersOf(project string) (names []string) {
-	for _, user := range t.People {
+	for _, user := range t.Users {
 		if user.Projects.HasPreviewsOf(project) {
 			names = append(names, user.Name)
 		}
@@ -116,7 +116,7 @@ func (t Trust) UsersOf(project string) (names []string) {
 // dropFromGrants revokes a user whose last project it is, because an empty scope allows everything.
 func (d *draft) dropFromGrants(project string) {
 	var kept []User
-	for _, user := range d.Trust.People {
+	for _, user := range d.Trust.Users {
 		if user.Projects == NewUserScope(project) {
 			d.addEvent("revoked", "", 0, "", user.Name)
 			continue
@@ -124,5 +124,5 @@ func (d *draft) dropFromGrants(project string) {
 		user.Projects = NewUserScope(filter(user.Projects.Projects(), func(name string) bool { return name != project })...)
 		kept = append(kept, user)
 	}
-	d.Trust.People = kept
+	d.Trust.Users = kept
 }

@@ -19,7 +19,7 @@ func TestScopedGrants(t *testing.T) {
 		return err
 	}
 	grant := func(name string, projects ...string) Command {
-		return Grant{Person: User{Name: name, Role: RoleDeploy, Key: name, Projects: NewUserScope(projects...)}}
+		return Grant{User: User{Name: name, Role: RoleDeploy, Key: name, Projects: NewUserScope(projects...)}}
 	}
 	for i, step := range []struct {
 		command Command
@@ -41,7 +41,7 @@ func TestScopedGrants(t *testing.T) {
 			t.Fatalf("step %d: %+v: error = %v, want %v", i, step.command, err, step.want)
 		}
 	}
-	users := store.View().Trust.People
+	users := store.View().Trust.Users
 	if len(users) != 2 || users[0].Name != "both" || users[0].Projects != "b" || users[1].Projects != "" {
 		t.Errorf("users = %+v, want ci revoked, both scoped to b, and unscoped as before", users)
 	}

@@ -196,7 +196,7 @@ func (n Node) Leaving() bool { return n.Drained() || n.Rebooting }
 func (n Node) Drained() bool { return n.LeaveRequested() || n.DrainDeadline != 0 }
 
 // LeaveRequested reports whether a node is leaving the cluster, even if it is currently dead.
-func (n Node) LeaveRequested() bool { return n.Status == NodeDraining || n.Leaves }
+func (n Node) LeaveRequested() bool { return n.Status == NodeDraining || n.DiedLeaving }
 
 // WithClusterFields returns n, a node's report about itself, with the fields that the cluster
 // manages copied from old.
@@ -207,7 +207,7 @@ func (n Node) WithClusterFields(old Node) Node {
 	n.Joined = old.Joined
 	n.Index = old.Index
 	n.DrainDeadline = old.DrainDeadline
-	n.Leaves = old.Leaves
+	n.DiedLeaving = old.DiedLeaving
 	n.Labels = old.Labels
 	n.Rebooting = old.Rebooting
 	n.SharesVolumes = old.SharesVolumes

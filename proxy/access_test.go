@@ -13,7 +13,7 @@ import (
 func TestAccessRulesApplyToRoutesAndPublishedPorts(t *testing.T) {
 	loopback := netip.MustParsePrefix("127.0.0.0/8")
 	table := untimedTable(startBackend(t, 1, nil))
-	table.Names = &TLSMaterial{Answers: map[string]string{"token": "answer"}}
+	table.TLS = &TLSMaterial{KeyAuthorizations: map[string]string{"token": "answer"}}
 	s := &table.Services[0]
 	s.Allow, s.RateLimit = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}, RateLimit{Requests: 4, Per: time.Hour}
 	s.BasicAuth = adminWithPassword(t, "right")
@@ -141,7 +141,7 @@ func TestDiscoveryAddressSkipsAccessRulesAndCompression(t *testing.T) {
 	forEachProtocolPair(t, func(t *testing.T, pp protocolPair) {
 		table := untimedTable(pp.startRow(t, 1, serveText(compressibleText)))
 		s := &table.Services[0]
-		s.Inside, s.Compress, s.BasicAuth = insideIP, true, adminWithPassword(t, "right")
+		s.DiscoveryAddr, s.Compress, s.BasicAuth = insideIP, true, adminWithPassword(t, "right")
 		s.Allow, s.RateLimit = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}, RateLimit{Requests: 1, Per: time.Hour}
 		c := pp.start(t, Config{}, table)
 		resp, _ := c.get(t, "/")
@@ -156,7 +156,7 @@ func TestDiscoveryAddressSkipsAccessRulesAndCompression(t *testing.T) {
 
 func TestOnlyLocalPeersReachDiscoveryAddresses(t *testing.T) {
 	table := tcpTable(1, tcpEchoRow(t, 1))
-	table.Services[0].Inside = insideIP
+	table.Services[0].DiscoveryAddr = insideIP
 	local := netip.MustParseAddr(insideNetwork + ".2")
 	p := startWithConfig(t, Config{IsLocalPeer: func(a netip.Addr) bool { return a == local }}, table)
 	inside := addListener(t, p, insideIP.String()+":0", func(l net.Listener) net.Listener { return l }) // unfiltered, like port 80

@@ -7,7 +7,7 @@ const alivePath = "/-/alive"
 // aliveResponse returns the response for alivePath. Service health is irrelevant, because a node
 // without containers still forwards requests.
 func (p *Proxy) aliveResponse(r *routingTable) error {
-	if r.table.Away || p.shuttingDown.Load() {
+	if r.table.Unavailable || p.shuttingDown.Load() {
 		return errNodeUnavailable
 	}
 	return errAlive

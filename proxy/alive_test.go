@@ -30,8 +30,8 @@ func TestAliveEndpoint(t *testing.T) {
 		}
 		send(Table{}, alivePath, 200)
 		send(actsTable(2, Row{Number: 1, Generation: 1, Addr: "127.0.0.1:1"}), alivePath, 200)
-		send(Table{Away: true}, alivePath, 503)
-		send(Table{Away: true}, "/photos", 503)
+		send(Table{Unavailable: true}, alivePath, 503)
+		send(Table{Unavailable: true}, "/photos", 503)
 		send(Table{}, "/photos", 404)
 		send(Table{}, "/%2d/%61live", 200)
 		send(Table{}, alivePath+"/", 404)

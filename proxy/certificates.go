@@ -16,9 +16,9 @@ import (
 // Certificate is a TLS certificate that the proxy serves for some names.
 type Certificate struct {
 	Names []string // lower case; the * in *.example.com matches one label
-	// Own marks a certificate that a user uploaded. It takes precedence over the listener's
+	// Uploaded marks a certificate that a user uploaded. It takes precedence over the listener's
 	// certificate files, which take precedence over all other certificates.
-	Own bool
+	Uploaded bool
 	// Priority decides between certificates that list the same name and are valid: the highest is
 	// served, and among equals the one that expires last.
 	Priority uint64
@@ -29,8 +29,8 @@ type Certificate struct {
 // listeners' certificate files. It must not be modified after it is passed to the proxy.
 type TLSMaterial struct {
 	Certificates []Certificate
-	// Answers maps ACME HTTP-01 tokens to their key authorizations (RFC 8555, 8.3).
-	Answers map[string]string
+	// KeyAuthorizations maps ACME HTTP-01 tokens to their key authorizations (RFC 8555, 8.3).
+	KeyAuthorizations map[string]string
 }
 
 // RedirectMode selects when HTTP requests are redirected to HTTPS.
@@ -58,11 +58,11 @@ func newCertStore(material *TLSMaterial) *certStore {
 		return nil
 	}
 
-	out := &certStore{own: map[string][]*Certificate{}, issued: map[string][]*Certificate{}, challenges: material.Answers}
+	out := &certStore{own: map[string][]*Certificate{}, issued: map[string][]*Certificate{}, challenges: material.KeyAuthorizations}
 	for i := range material.Certificates {
 		c := &material.Certificates[i]
 		byName := out.issued
-		if c.Own {
+		if c.Uploaded {
 			byName = out.own
 		}
 

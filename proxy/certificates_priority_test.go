@@ -15,7 +15,7 @@ func TestCertificateWithHighestPriorityIsServed(t *testing.T) {
 		return c
 	}
 	p := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
-	p.SetTable(Table{Names: &TLSMaterial{Certificates: []Certificate{
+	p.SetTable(Table{TLS: &TLSMaterial{Certificates: []Certificate{
 		own(1, 0, time.Hour, "upgraded.example"),
 		own(2, 0, 9*time.Hour, "upgraded.example", "replaced.example", "expired.example"),
 		own(3, 1, time.Hour, "replaced.example"),

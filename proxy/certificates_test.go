@@ -20,7 +20,7 @@ func certificateOf(t *testing.T, own bool, serial int64, lifetime time.Duration,
 	if err != nil {
 		t.Fatal(err)
 	}
-	return Certificate{Names: names, Own: own, Certificate: pair}
+	return Certificate{Names: names, Uploaded: own, Certificate: pair}
 }
 
 // TestCertificatePrecedence checks the order: uploaded, then files, then ACME. Exact names win over
@@ -43,7 +43,7 @@ func TestCertificatePrecedence(t *testing.T) {
 	if serial("a.example", nil) != 0 || serial("a.example", files) != 1 {
 		t.Error("without TLS material, want the certificate from the files or none")
 	}
-	p.SetTable(Table{Names: &TLSMaterial{Certificates: []Certificate{
+	p.SetTable(Table{TLS: &TLSMaterial{Certificates: []Certificate{
 		certificateOf(t, false, 2, time.Hour, "acme.example"), certificateOf(t, false, 3, time.Hour, "both.example"),
 		certificateOf(t, true, 4, time.Hour, "*.own.example"), certificateOf(t, true, 5, time.Hour, "a.own.example"), certificateOf(t,
 			false, 6, time.Hour, "b.own.example"),
@@ -69,12 +69,12 @@ func TestCertificatePrecedence(t *testing.T) {
 func TestAddingTLSListenerEnablesRedirects(t *testing.T) {
 	for _, netHTTP := range []bool{false, true} {
 		table := actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "service "+r.URL.Path) }))
-		table.Names = &TLSMaterial{
+		table.TLS = &TLSMaterial{
 			Certificates: []Certificate{
 				certificateOf(t, false, 2, time.Hour, "acme.example"),
 				certificateOf(t, false, 3, -time.Hour, "old.example"),
 			},
-			Answers: map[string]string{"tok": "tok.thumb"},
+			KeyAuthorizations: map[string]string{"tok": "tok.thumb"},
 		}
 		p := startProxyWith(t, Config{Node: "n1", NetHTTP: netHTTP}, &turnCounter{}, table)
 		c := http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
@@ -168,8 +168,8 @@ func TestPlainHTTPAllocatesNothing(t *testing.T) {
 	p := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
 	p.tlsEndpoint.Store(&tlsEndpoint{port: 443})
 	store := newCertStore(&TLSMaterial{
-		Certificates: []Certificate{certificateOf(t, false, 2, time.Hour, "acme.example")},
-		Answers:      map[string]string{"tok": "x"},
+		Certificates:      []Certificate{certificateOf(t, false, 2, time.Hour, "acme.example")},
+		KeyAuthorizations: map[string]string{"tok": "x"},
 	})
 	if n := allocsPerRun(100_000, func() {
 		if store.challengeResponse("/api/v1/photos") != nil || p.httpsOrigin(store, "www.other.example:80", "/api/v1/photos") != "" {

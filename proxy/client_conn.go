@@ -118,7 +118,7 @@ func (p *Proxy) serveConn(ctx context.Context, conn net.Conn, listener destinati
 // handshake performs the TLS handshake. It returns false if the connection is finished, because the
 // handshake failed, it was diverted, or net/http has served it as HTTP/2.
 func (c *clientConn) handshake(secure *tlsConn, http2 *connListener) bool {
-	c.setTimeout(c.proxy.cfg.HeadTimeout)
+	c.setTimeout(c.proxy.cfg.HeaderTimeout)
 	if c.draining() {
 		c.scheduleRecheck()
 	}
@@ -291,7 +291,7 @@ func (c *clientConn) serveBuffered() bool {
 			bufs.scan = next
 			if c.phase != phaseHeader {
 				c.phase = phaseHeader
-				c.setTimeout(c.clientLimits().HeadTimeout)
+				c.setTimeout(c.clientLimits().HeaderTimeout)
 			}
 			c.scheduleRecheck()
 			return false
@@ -400,7 +400,7 @@ func (c *clientConn) handleInterrupt() {
 		if timedOut {
 			c.idleExtended = true
 			c.clearTimeout()
-			c.setTimeout(c.proxy.cfg.HeadTimeout)
+			c.setTimeout(c.proxy.cfg.HeaderTimeout)
 		}
 	case timedOut && !c.draining():
 		c.closing = true

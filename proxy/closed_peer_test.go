@@ -8,7 +8,7 @@ import (
 
 func TestClosedPeerReachesOnlyDiscoveryAddresses(t *testing.T) {
 	table := tcpTable(1, tcpEchoRow(t, 1))
-	table.Services[0].Inside = insideIP
+	table.Services[0].DiscoveryAddr = insideIP
 	open := netip.MustParseAddr(insideNetwork + ".2")
 	p := startWithConfig(t, Config{IsClosedPeer: func(a netip.Addr) bool { return a != open }}, table)
 	unchanged := func(l net.Listener) net.Listener { return l }

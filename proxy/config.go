@@ -31,14 +31,14 @@ type Config struct {
 	// DrainTimeout is how long in-flight requests may continue after Run's context is done. The
 	// default is 8 s, so that a node stops within 10 s.
 	DrainTimeout time.Duration
-	// LastCall is how long a shutdown waits for a request on a connection that was just opened or
+	// DrainIdleTimeout is how long a shutdown waits for a request on a connection that was just opened or
 	// used. The default is 500 ms, longer than a round trip around the world.
-	LastCall time.Duration
+	DrainIdleTimeout time.Duration
 	// DialTimeout limits connecting to a row. The default is 500 ms; connecting to a removed
 	// container's address would otherwise hang for 3 s.
 	DialTimeout time.Duration
-	// HeadTimeout limits reading a request header, from its first byte. The default is 10 s.
-	HeadTimeout time.Duration
+	// HeaderTimeout limits reading a request header, from its first byte. The default is 10 s.
+	HeaderTimeout time.Duration
 	// IdleTimeout is how long a client connection may be idle between requests.
 	// The default is 75 s, above the 60 s of common load balancers.
 	IdleTimeout time.Duration
@@ -51,13 +51,13 @@ type Config struct {
 	MinBodyRate int
 	// MinBodyAfter is the grace period before MinBodyRate is enforced. The default is 30 s.
 	MinBodyAfter time.Duration
-	// QuietTimeout is how long a row may send nothing in the middle of a response. The default is
+	// ResponseIdleTimeout is how long a row may send nothing in the middle of a response. The default is
 	// 10 min, because event streams can be idle for long.
-	QuietTimeout time.Duration
-	// GoneAfter is how long to wait for a silent row after the client has half-closed. After that
+	ResponseIdleTimeout time.Duration
+	// HalfCloseTimeout is how long to wait for a silent row after the client has half-closed. After that
 	// the client is assumed to be gone and the row is released. The default is 10 s, so a client
 	// that only closed its sending side still gets any earlier response.
-	GoneAfter time.Duration
+	HalfCloseTimeout time.Duration
 	// abandonAfter is how long a client must have waited for RowResponses.Abandoned to count it.
 	abandonAfter time.Duration
 	// lateAfter is how long a request waits for its response header before it counts as late.
@@ -76,11 +76,11 @@ type Config struct {
 	// MaxQueue limits the requests per service that wait for a row with spare capacity, and
 	// separately those that wait for an Expected service. The default is 1,024.
 	MaxQueue int
-	// MaxHead limits the size of a request header in bytes. The default is 64 KiB, eight times the
+	// MaxHeaderBytes limits the size of a request header in bytes. The default is 64 KiB, eight times the
 	// most that browsers send.
-	MaxHead int
-	// MaxFields limits the number of request header fields. The default is 128.
-	MaxFields int
+	MaxHeaderBytes int
+	// MaxHeaderFields limits the number of request header fields. The default is 128.
+	MaxHeaderFields int
 	// MaxTarget limits the request target in bytes. The default is 16 KiB, four times what browsers
 	// send.
 	MaxTarget int
@@ -115,7 +115,7 @@ type Config struct {
 	Dial func(ctx context.Context, d net.Dialer, network, addr string) (net.Conn, error)
 }
 
-// The defaults of MaxHead, MaxFields and MaxTarget, and the fixed limits for upstream connections.
+// The defaults of MaxHeaderBytes, MaxHeaderFields and MaxTarget, and the fixed limits for upstream connections.
 const (
 	maxHeaderBytes      = 64 << 10 // size of a request or response header
 	maxHeaderFields     = 128      // fields in a request header
@@ -148,14 +148,14 @@ func (c Config) withDefaults() Config {
 	duration(&c.Hold, 2*time.Second)
 	duration(&c.PlannedHold, 60*time.Second)
 	duration(&c.DrainTimeout, 8*time.Second)
-	duration(&c.LastCall, defaultLastCall)
+	duration(&c.DrainIdleTimeout, defaultLastCall)
 	duration(&c.DialTimeout, 500*time.Millisecond)
-	duration(&c.HeadTimeout, 10*time.Second)
+	duration(&c.HeaderTimeout, 10*time.Second)
 	duration(&c.IdleTimeout, 75*time.Second)
 	number(&c.MaxConns, 20_000)
 	duration(&c.BodyTimeout, 60*time.Second)
-	duration(&c.QuietTimeout, 10*time.Minute)
-	duration(&c.GoneAfter, 10*time.Second)
+	duration(&c.ResponseIdleTimeout, 10*time.Minute)
+	duration(&c.HalfCloseTimeout, 10*time.Second)
 	duration(&c.abandonAfter, 9800*time.Millisecond) // a client's timeout of 10 s starts before its request arrives
 	duration(&c.lateAfter, 100*time.Millisecond)
 	number(&c.uploadMemory, defaultUploadMemory)
@@ -163,8 +163,8 @@ func (c Config) withDefaults() Config {
 	duration(&c.MinBodyAfter, 30*time.Second)
 	number(&c.MaxInFlight, 1024)
 	number(&c.MaxQueue, 1024)
-	number(&c.MaxHead, maxHeaderBytes)
-	number(&c.MaxFields, maxHeaderFields)
+	number(&c.MaxHeaderBytes, maxHeaderBytes)
+	number(&c.MaxHeaderFields, maxHeaderFields)
 	number(&c.MaxTarget, maxTargetBytes)
 	c.Redirects = cmp.Or(c.Redirects, RedirectAuto)
 	if c.Logger == nil {
@@ -180,7 +180,7 @@ func Default() Config { return Config{}.withDefaults() }
 // noTimeout is a timeout that never expires.
 const noTimeout = 100 * 365 * 24 * time.Hour
 
-// limitsFor returns the settings whose HeadTimeout, BodyTimeout and MinBodyRate apply to a client. Those limits
+// limitsFor returns the settings whose HeaderTimeout, BodyTimeout and MinBodyRate apply to a client. Those limits
 // keep strangers from occupying containers. A caller by name is no stranger, and may be as slow as its own client.
 func (p *Proxy) limitsFor(peer *peerInfo) *Config {
 	if peer.inside {

@@ -117,7 +117,7 @@ func (rs *requestState) checkHealth(ctx context.Context, u *upstream) healthResu
 // no HTTP health check.
 func (s *service) healthEndpoint(u *upstream) (path, host string) {
 	switch {
-	case u.Unasked:
+	case u.NoHTTPCheck:
 		return "", ""
 	case u.HealthPath != "":
 		return u.HealthPath, u.HealthHost

@@ -117,7 +117,7 @@ func TestNoCrashDetectionWithoutHealthCheck(t *testing.T) {
 
 func testNoCrashDetectionWithoutHealthCheck(t *testing.T, via requestPath) {
 	noHealthCheck := startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusInternalServerError) })
-	noHealthCheck.Unasked = true
+	noHealthCheck.NoHTTPCheck = true
 	noDefaultPath := startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == defaultHealthPath {
 			http.NotFound(w, r)

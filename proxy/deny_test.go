@@ -141,7 +141,7 @@ func TestCallsByNameAreNeitherDeniedNorCounted(t *testing.T) {
 	forEachProtocolPair(t, func(t *testing.T, pp protocolPair) {
 		table := untimedTable(pp.startRow(t, 1, serveText("hello")))
 		s := &table.Services[0]
-		s.Inside = insideIP
+		s.DiscoveryAddr = insideIP
 		s.DenyAddresses, s.DenyAgents = parsePrefixes("0.0.0.0/0"), []string{"ExampleBot"}
 		c := pp.start(t, Config{}, table)
 		c.url = "http://" + addListener(t, c.proxy, insideIP.String()+":0", func(l net.Listener) net.Listener { return l })

@@ -109,7 +109,7 @@ func parseReference(p *Proxy, b []byte) (msg parsedMessage, err error) {
 	err = errors.New("the handler was not called")
 	called := false
 	l := newMemListener()
-	s := &http.Server{MaxHeaderBytes: p.cfg.MaxHead, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	s := &http.Server{MaxHeaderBytes: p.cfg.MaxHeaderBytes, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		if called {
 			return
 		}

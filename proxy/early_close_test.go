@@ -238,7 +238,7 @@ func testClientDisconnectClosesUpstream(t *testing.T, via requestPath) {
 				close(ended)
 			}))
 			registry := prometheus.NewRegistry()
-			p := via.startWithConfig(t, Config{GoneAfter: 100 * time.Millisecond, Registry: registry}, table)
+			p := via.startWithConfig(t, Config{HalfCloseTimeout: 100 * time.Millisecond, Registry: registry}, table)
 			w := dialProxy(t, p)
 			w.send(c.request)
 			await(t, left, "the request")

@@ -68,7 +68,7 @@ func forEachForwardingPath(t *testing.T, test func(*testing.T, protocolPair)) {
 
 // startCallByName returns a client of the service's own address.
 func (pp protocolPair) startCallByName(t *testing.T, cfg Config, table Table) *optionClient {
-	table.Services[0].Inside = insideIP
+	table.Services[0].DiscoveryAddr = insideIP
 	c := pp.start(t, cfg, table)
 	c.url = "http://" + addListener(t, c.proxy, insideIP.String()+":0", func(l net.Listener) net.Listener {
 		return ServiceListener{l, "acts"}
@@ -159,7 +159,7 @@ func startVisitorEntries(t testing.TB) (entries []visitorEntry) {
 
 	for _, pp := range pairs {
 		table := untimedTable(pp.startRow(t, 1, echoForwarding))
-		table.Services[0].Inside = insideIP
+		table.Services[0].DiscoveryAddr = insideIP
 		c := pp.start(t, cfg, table)
 		entries = append(entries, visitorEntry{c.url, c.transport})
 

@@ -117,7 +117,7 @@ func (p *Proxy) closeGoneRelays() map[placedContainer]int {
 			continue
 		}
 
-		if relay.noteGone(p.cfg.QuietTimeout) {
+		if relay.noteGone(p.cfg.ResponseIdleTimeout) {
 			relay.closeUpstream()
 			delete(w.relays, relay)
 			closed[relay.container]++
@@ -154,7 +154,7 @@ func (r *watchedRelay) closeUpstream() {
 func (r *routingTable) isGone(c placedContainer, self string) bool {
 	s := r.services[c.service]
 	if s == nil {
-		hasNoState := r.table.Away && len(r.services) == 0
+		hasNoState := r.table.Unavailable && len(r.services) == 0
 		return !hasNoState
 	}
 

@@ -51,8 +51,8 @@ func TestRelayIsClosedOnlyIfItsContainerIsGone(t *testing.T) {
 		"drains":                      {table: db(Service{Rows: draining})},
 		"is only a replica":           {table: db(Service{Replicas: []Replica{{Target: target}}})},
 		"has another address":         {table: db(Service{Rows: otherAddr})},
-		"this node is away":           {table: Table{Index: 11, Away: true, Services: db(Service{Rows: on("n2", 1)}).Services}},
-		"this node has no state":      {table: Table{Index: 11, Away: true}},
+		"this node is away":           {table: Table{Index: 11, Unavailable: true, Services: db(Service{Rows: on("n2", 1)}).Services}},
+		"this node has no state":      {table: Table{Index: 11, Unavailable: true}},
 		"the table is from the past":  {table: Table{Index: 9}},
 		"fails on a dead node":        {table: db(Service{Targets: []Target{target}, LostNodes: lost}), closed: true},
 		"drains on a dead node":       {table: db(Service{Rows: draining, LostNodes: lost}), closed: true},
@@ -127,7 +127,7 @@ func TestEveryKindOfTCPRelayIsClosed(t *testing.T) {
 	replicaIP := netip.MustParseAddr(insideNetwork + ".11")
 	running := targetTable(1, 5432, localTarget("n2"))
 	running.Services[0].Rows = []Row{row}
-	running.Services[0].Replicas = []Replica{{Target: localTarget("n2"), Inside: replicaIP}}
+	running.Services[0].Replicas = []Replica{{Target: localTarget("n2"), DiscoveryAddr: replicaIP}}
 
 	for _, caller := range []string{"n1", "n2"} {
 		t.Run("from "+caller, func(t *testing.T) {

@@ -12,12 +12,12 @@ import (
 )
 
 // TestHTTP2QuietTimeout checks that a row may pause within a response, but not for longer
-// than QuietTimeout.
+// than ResponseIdleTimeout.
 func TestHTTP2QuietTimeout(t *testing.T) {
 	t.Parallel()
 	const pause = 200 * time.Millisecond
 	registry := prometheus.NewRegistry()
-	p, addr := startTLSWithConfig(t, Config{QuietTimeout: 5 * pause, Registry: registry}, untimedTable(startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+	p, addr := startTLSWithConfig(t, Config{ResponseIdleTimeout: 5 * pause, Registry: registry}, untimedTable(startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		tick := time.NewTicker(pause)
 		defer tick.Stop()
 		for range 6 { // longer than the timeout in total

@@ -186,7 +186,7 @@ func TestHTTP2RejectsInvalidAuthority(t *testing.T) {
 
 // TestHTTP2HeaderLimits checks that the HTTP/1.1 limits on targets and fields also apply.
 func TestHTTP2HeaderLimits(t *testing.T) {
-	p, addr := startTLSWithConfig(t, Config{MaxTarget: 256, MaxFields: 16}, actsTable(1, startBackend(t, 1, nil)))
+	p, addr := startTLSWithConfig(t, Config{MaxTarget: 256, MaxHeaderFields: 16}, actsTable(1, startBackend(t, 1, nil)))
 	defer p.stop()
 	client := http2Client(t)
 	for name, c := range map[string]struct {

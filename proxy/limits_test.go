@@ -124,7 +124,7 @@ func TestEmptyLinesDoNotKeepConnectionOpen(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			p := startWithConfig(t, Config{
-				IdleTimeout: 250 * time.Millisecond, HeadTimeout: 250 * time.Millisecond,
+				IdleTimeout: 250 * time.Millisecond, HeaderTimeout: 250 * time.Millisecond,
 			}, actsTable(1, startBackend(t, 1, nil)))
 			c := dialProxy(t, p)
 			tick := time.NewTicker(10 * time.Millisecond)
@@ -143,10 +143,10 @@ func TestEmptyLinesDoNotKeepConnectionOpen(t *testing.T) {
 	}
 }
 
-// TestHandshakeTimesOut checks that HeadTimeout applies to the TLS handshake.
+// TestHandshakeTimesOut checks that HeaderTimeout applies to the TLS handshake.
 func TestHandshakeTimesOut(t *testing.T) {
 	registry := prometheus.NewRegistry()
-	p, addr := startTLSWithConfig(t, Config{HeadTimeout: 200 * time.Millisecond, Registry: registry}, actsTable(1, startBackend(t, 1, nil)))
+	p, addr := startTLSWithConfig(t, Config{HeaderTimeout: 200 * time.Millisecond, Registry: registry}, actsTable(1, startBackend(t, 1, nil)))
 	defer p.stop()
 	c, err := net.Dial("tcp", addr)
 	if err != nil {
@@ -228,7 +228,7 @@ func TestSlowClientsDoNotBlockOthers(t *testing.T) {
 	if raceDetector {
 		senders = 300
 	}
-	p := startWithConfig(t, Config{HeadTimeout: time.Hour}, actsTable(1, startBackend(t, 1, nil)))
+	p := startWithConfig(t, Config{HeaderTimeout: time.Hour}, actsTable(1, startBackend(t, 1, nil)))
 	var conns []net.Conn
 	defer func() {
 		for _, c := range conns {

@@ -195,9 +195,9 @@ func (m *proxyMetrics) countLimit(l limitKind) {
 func (c *Config) limitValues() map[string]float64 {
 	return map[string]float64{
 		"connections": float64(c.MaxConns), "in_flight": float64(c.MaxInFlight), "queue": float64(c.MaxQueue),
-		"head": float64(c.MaxHead), "fields": float64(c.MaxFields), "target": float64(c.MaxTarget), "body_rate": float64(c.MinBodyRate),
-		"head_time": c.HeadTimeout.Seconds(), "body_time": c.BodyTimeout.Seconds(), "idle_time": c.IdleTimeout.Seconds(),
-		"quiet_time": c.QuietTimeout.Seconds(), "gone_time": c.GoneAfter.Seconds(), "body_rate_after": c.MinBodyAfter.Seconds(), "dial_time": c.DialTimeout.Seconds(), "hold": c.Hold.Seconds(), "drain_time": c.DrainTimeout.Seconds(),
+		"head": float64(c.MaxHeaderBytes), "fields": float64(c.MaxHeaderFields), "target": float64(c.MaxTarget), "body_rate": float64(c.MinBodyRate),
+		"head_time": c.HeaderTimeout.Seconds(), "body_time": c.BodyTimeout.Seconds(), "idle_time": c.IdleTimeout.Seconds(),
+		"quiet_time": c.ResponseIdleTimeout.Seconds(), "gone_time": c.HalfCloseTimeout.Seconds(), "body_rate_after": c.MinBodyAfter.Seconds(), "dial_time": c.DialTimeout.Seconds(), "hold": c.Hold.Seconds(), "drain_time": c.DrainTimeout.Seconds(),
 		"planned_hold": c.PlannedHold.Seconds(), "streams": float64(c.halfOfConns()),
 	}
 }

@@ -36,7 +36,7 @@ func (e *httpExchange) forward(w *responseRecorder, r *http.Request) {
 		e.state.upload = &e.body.clock
 		e.body.rowTimeout = max(e.proxy.cfg.BodyTimeout, e.state.service.Timeout)
 		if isGRPCCall {
-			e.body.rowTimeout = max(e.proxy.cfg.QuietTimeout, e.state.service.Timeout)
+			e.body.rowTimeout = max(e.proxy.cfg.ResponseIdleTimeout, e.state.service.Timeout)
 		}
 		if isGRPCCall && !e.peer.inside {
 			e.body.cfg = &e.proxy.grpcCfg
@@ -243,7 +243,7 @@ func (e *httpExchange) watchResponseBody(
 		err = cmp.Or(context.Cause(attempt), streamResetError(e.in, err), err)
 		e.state.noteCutResponse(e.in.Context(), err)
 	}
-	return newIdleTimeoutBody(body, e.proxy.cfg.QuietTimeout, onSilence, onError)
+	return newIdleTimeoutBody(body, e.proxy.cfg.ResponseIdleTimeout, onSilence, onError)
 }
 
 // roundTrip sends r to u and waits for the response header.

@@ -115,7 +115,7 @@ func (rs *requestState) noteLocalResponse(r *localResponse) {
 	rs.clientAtFault = rs.gaveUp || r.blamesClient() || (r != errCrashed && rs.isUploadStalled())
 }
 
-// clientLeftAt returns when the client gave up. Over HTTP/1.1, its request goes on for up to GoneAfter.
+// clientLeftAt returns when the client gave up. Over HTTP/1.1, its request goes on for up to HalfCloseTimeout.
 func (rs *requestState) clientLeftAt() time.Time {
 	if rs.client == nil || rs.client.closedAt.Load() == 0 {
 		return time.Now()

@@ -77,11 +77,11 @@ func TestWhichAbortedRequestsAreAbandoned(t *testing.T) {
 	}
 }
 
-// The proxy keeps such a request for GoneAfter, which is not time that the client has waited.
+// The proxy keeps such a request for HalfCloseTimeout, which is not time that the client has waited.
 func TestClientThatLeavesAtOnceAbandonsNothing(t *testing.T) {
 	t.Parallel()
 	row := startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
-	cfg := Config{GoneAfter: 3 * time.Second, abandonAfter: 2800 * time.Millisecond}
+	cfg := Config{HalfCloseTimeout: 3 * time.Second, abandonAfter: 2800 * time.Millisecond}
 	o := outcomeTest{optionClient: protocolPair{}.start(t, cfg, untimedTable(row))}
 	conn, err := net.Dial("tcp", strings.TrimPrefix(o.url, "http://"))
 	if err != nil {

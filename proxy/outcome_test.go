@@ -33,7 +33,7 @@ func forEachOutcomePath(t *testing.T, f http.HandlerFunc, edit func(*Service), t
 				r.Method, r.Host, r.Target = strings.Clone(r.Method), strings.Clone(r.Host), strings.Clone(r.Target)
 				recorded <- r
 			}
-			cfg := Config{NetHTTP: name == "nethttp", GoneAfter: time.Millisecond, RecordRequest: record}
+			cfg := Config{NetHTTP: name == "nethttp", HalfCloseTimeout: time.Millisecond, RecordRequest: record}
 			cfg.abandonAfter = testAbandonAfter
 			test(t, outcomeTest{pp.start(t, cfg, table), recorded})
 		})

@@ -123,7 +123,7 @@ func TestWaitingRequestsAreServedWithTheirBodies(t *testing.T) {
 
 func TestDisconnectedClientFreesItsPlace(t *testing.T) {
 	for name, table := range map[string]Table{"acts": untimedTable(), "db": tcpTable(1)} {
-		p := startWithConfig(t, Config{Hold: time.Millisecond, GoneAfter: time.Millisecond, PlannedHold: time.Hour}, withExpected(table))
+		p := startWithConfig(t, Config{Hold: time.Millisecond, HalfCloseTimeout: time.Millisecond, PlannedHold: time.Hour}, withExpected(table))
 		conn, err := net.Dial("tcp", addListener(t, p, "127.0.0.1:0", func(l net.Listener) net.Listener { return ServiceListener{l, name} }))
 		if err != nil {
 			t.Fatal(err)
@@ -139,8 +139,8 @@ func TestConnectionsWaitForAnExpectedContainer(t *testing.T) {
 	row, replicaIP := tcpEchoRow(t, 1), netip.MustParseAddr(insideNetwork+".11")
 	port := int(netip.MustParseAddrPort(row.Addr).Port())
 	paused, serving := withExpected(targetTable(1, 5432)), targetTable(2, 5432, localTarget("n1"))
-	paused.Services[0].Replicas = []Replica{{Target: Target{Number: 1}, Inside: replicaIP, Expected: true}}
-	serving.Services[0].Replicas, serving.Services[0].Rows = []Replica{{Target: localTarget("n1"), Inside: replicaIP}}, []Row{row}
+	paused.Services[0].Replicas = []Replica{{Target: Target{Number: 1}, DiscoveryAddr: replicaIP, Expected: true}}
+	serving.Services[0].Replicas, serving.Services[0].Rows = []Replica{{Target: localTarget("n1"), DiscoveryAddr: replicaIP}}, []Row{row}
 	p := startWithConfig(t, Config{Hold: time.Millisecond}, paused)
 	byName := func(l net.Listener) net.Listener { return l }
 	var conns []net.Conn
@@ -180,7 +180,7 @@ func TestConnectionsWaitForAnExpectedContainer(t *testing.T) {
 func TestHandshakeWithAnHTTPServiceSucceedsOnlyIfItIsExpected(t *testing.T) {
 	for _, expected := range []bool{false, true} {
 		table := untimedTable()
-		table.Services[0].Inside, table.Services[0].Port, table.Services[0].Expected = insideIP, 8000, expected
+		table.Services[0].DiscoveryAddr, table.Services[0].Port, table.Services[0].Expected = insideIP, 8000, expected
 		p := startWithConfig(t, Config{Hold: time.Millisecond}, table)
 		if got := p.Prepare(t.Context(), netip.MustParseAddrPort("127.0.0.1:1"), netip.AddrPortFrom(insideIP, 8000)); got != expected {
 			t.Errorf("expected = %t: accepted = %t", expected, got)

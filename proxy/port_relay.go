@@ -108,7 +108,7 @@ func (p *Proxy) RelayToContainer(ctx context.Context, to ContainerPort, accept f
 }
 
 // relay copies data both ways until both sides have closed, one fails, or ctx is done. After the
-// container has closed its side, the client has QuietTimeout to finish.
+// container has closed its side, the client has ResponseIdleTimeout to finish.
 func (p *Proxy) relay(ctx context.Context, client, container Stream) {
 	abort := func() {
 		client.Close()
@@ -132,7 +132,7 @@ func (p *Proxy) relay(ctx context.Context, client, container Stream) {
 		abort()
 	} else {
 		client.CloseWrite()
-		defer time.AfterFunc(p.cfg.QuietTimeout, abort).Stop()
+		defer time.AfterFunc(p.cfg.ResponseIdleTimeout, abort).Stop()
 	}
 	upload.Wait()
 }

@@ -27,7 +27,7 @@ func echoPort(t *testing.T, number int) int {
 }
 
 func targetTable(index uint64, port int, targets ...Target) Table {
-	return Table{Index: index, Services: []Service{{Name: "db", Mode: "leased", TCP: true, Inside: insideIP, Port: port, Targets: targets}}}
+	return Table{Index: index, Services: []Service{{Name: "db", Mode: "leased", TCP: true, DiscoveryAddr: insideIP, Port: port, Targets: targets}}}
 }
 
 func localTarget(node string) Target {
@@ -169,7 +169,7 @@ func TestPortsOfServiceAddress(t *testing.T) {
 		{Service{Port: 5432, TCP: true}, 80, 80},
 		{Service{}, 443, 0}, // a table of an older release
 	} {
-		c.service.Name, c.service.Inside = "s", insideIP
+		c.service.Name, c.service.DiscoveryAddr = "s", insideIP
 		p := New(Config{}, nil, nil)
 		p.SetTable(Table{Services: []Service{c.service}})
 		if d, _ := p.routing.Load().insideDestination(netip.AddrPortFrom(insideIP, uint16(c.port))); d.service != "s" || d.port != c.want {
@@ -221,7 +221,7 @@ func TestPreparedConnectionServesItsClient(t *testing.T) {
 func TestHTTPServiceWithoutRowIsRefused(t *testing.T) {
 	p := New(Config{Hold: time.Millisecond}, nil, nil)
 	for _, rows := range [][]Row{nil, {{Number: 1}}} {
-		p.SetTable(Table{Services: []Service{{Name: "web", Inside: insideIP, Port: 3000, Rows: rows}}})
+		p.SetTable(Table{Services: []Service{{Name: "web", DiscoveryAddr: insideIP, Port: 3000, Rows: rows}}})
 		if got := p.Prepare(t.Context(), netip.AddrPort{}, netip.AddrPortFrom(insideIP, 80)); got != (rows != nil) {
 			t.Errorf("Prepare with %d rows = %t", len(rows), got)
 		}

@@ -93,10 +93,10 @@ func New(cfg Config, counter turns.Counter, suspects Suspects) *Proxy {
 	p.freshTransport.DisableKeepAlives = true
 
 	p.grpcCfg = cfg
-	p.grpcCfg.BodyTimeout, p.grpcCfg.MinBodyRate = cfg.QuietTimeout, 0
+	p.grpcCfg.BodyTimeout, p.grpcCfg.MinBodyRate = cfg.ResponseIdleTimeout, 0
 
 	p.callCfg = cfg
-	p.callCfg.HeadTimeout = noTimeout
+	p.callCfg.HeaderTimeout = noTimeout
 	p.callCfg.BodyTimeout = noTimeout
 	p.callCfg.MinBodyRate = 0
 
@@ -106,7 +106,7 @@ func New(cfg Config, counter turns.Counter, suspects Suspects) *Proxy {
 	p.h2cTransport.Protocols.SetUnencryptedHTTP2(true)
 	p.h2cTransport.HTTP2 = &http.HTTP2Config{SendPingTimeout: upstreamPingInterval, PingTimeout: http2AckTimeout}
 
-	p.limits = headerLimits{cfg.MaxHead, cfg.MaxFields, cfg.MaxTarget}
+	p.limits = headerLimits{cfg.MaxHeaderBytes, cfg.MaxHeaderFields, cfg.MaxTarget}
 	p.requestBufs.New = func() any { return newRequestBuffers(&p.limits) }
 	p.copyBufs.New = func() any { return new([copySize]byte) }
 	p.hashing = newHashQueue()
@@ -266,7 +266,7 @@ func (p *Proxy) newHTTPServer(abortCtx context.Context) *http.Server {
 			MaxReceiveBufferPerStream:     http2StreamWindow,
 			MaxReceiveBufferPerConnection: http2ConnWindow,
 		},
-		Handler: http.HandlerFunc(p.ServeHTTP), ReadHeaderTimeout: p.cfg.HeadTimeout, IdleTimeout: p.cfg.IdleTimeout, MaxHeaderBytes: p.cfg.MaxHead,
+		Handler: http.HandlerFunc(p.ServeHTTP), ReadHeaderTimeout: p.cfg.HeaderTimeout, IdleTimeout: p.cfg.IdleTimeout, MaxHeaderBytes: p.cfg.MaxHeaderBytes,
 		ErrorLog:    slog.NewLogLogger(p.cfg.Logger.Handler(), slog.LevelDebug),
 		BaseContext: func(net.Listener) context.Context { return abortCtx },
 	}

@@ -63,7 +63,7 @@ func (c *clientConn) acceptProxyHeader() bool {
 // readProxyHeader waits for the header. It returns nil if the connection starts with other data.
 // During shutdown, it waits for one grace period.
 func (c *clientConn) readProxyHeader() (header []byte, err error) {
-	c.setTimeout(c.proxy.cfg.HeadTimeout)
+	c.setTimeout(c.proxy.cfg.HeaderTimeout)
 	if c.draining() {
 		c.scheduleRecheck()
 	}

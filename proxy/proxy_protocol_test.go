@@ -70,7 +70,7 @@ func startBalancedProxy(t *testing.T, cfg Config) balancedProxy {
 	row := tcpEchoRow(t, 1)
 	container := netip.MustParseAddrPort(row.Addr)
 	db := tcpTable(1, row).Services[0]
-	db.Inside = netip.MustParseAddr(insideNetwork + ".7")
+	db.DiscoveryAddr = netip.MustParseAddr(insideNetwork + ".7")
 	db.Targets = []Target{{Number: 1, Generation: 1, Node: "n1", IP: container.Addr()}}
 	table.Services = append(table.Services, db)
 	p := startProxyWith(t, cfg, &turnCounter{}, table)
@@ -142,7 +142,7 @@ func expectGreetingAndEcho(t *testing.T, conn *net.TCPConn, sentEarlier string) 
 }
 
 func TestProxyProtocolHeaders(t *testing.T) {
-	p := startBalancedProxy(t, Config{HeadTimeout: time.Hour})
+	p := startBalancedProxy(t, Config{HeaderTimeout: time.Hour})
 	for name, c := range proxyHeaderCases {
 		t.Run(name, func(t *testing.T) {
 			data := c.header + forwardedRequest
@@ -178,7 +178,7 @@ func TestProxyProtocolOnTCPPorts(t *testing.T) {
 }
 
 func TestProxyProtocolTimeoutEndsWithHeader(t *testing.T) {
-	p := startBalancedProxy(t, Config{HeadTimeout: time.Second})
+	p := startBalancedProxy(t, Config{HeaderTimeout: time.Second})
 	complete := dialAndSendFrom(t, "127.0.0.1", p.tcp, sampleProxyV1)
 	silent, partial := dialAndSendFrom(t, "127.0.0.1", p.tcp, ""), dialAndSendFrom(t, "127.0.0.1", p.https, "PROXY TCP4")
 	expectForwardedFor(t, silent, "")
@@ -190,7 +190,8 @@ func TestProxyProtocolTimeoutEndsWithHeader(t *testing.T) {
 }
 
 func TestProxyProtocolWaitEndsOnEOFAndShutdown(t *testing.T) {
-	p := startBalancedProxy(t, Config{HeadTimeout: time.Hour, DrainTimeout: time.Minute, LastCall: sweepInterval})
+	p := startBalancedProxy(t, Config{HeaderTimeout: time.Hour, DrainTimeout: time.Minute,
+		DrainIdleTimeout: sweepInterval})
 	for _, data := range []string{"", "PROXY TCP4"} {
 		conn := dialAndSendFrom(t, "127.0.0.1", p.http, data)
 		conn.CloseWrite()
@@ -203,7 +204,7 @@ func TestProxyProtocolWaitEndsOnEOFAndShutdown(t *testing.T) {
 }
 
 func TestProxyProtocolHeaderArrivesDuringShutdown(t *testing.T) {
-	p := startBalancedProxy(t, Config{DrainTimeout: time.Minute, LastCall: time.Minute})
+	p := startBalancedProxy(t, Config{DrainTimeout: time.Minute, DrainIdleTimeout: time.Minute})
 	web, tcp := dialAndSendFrom(t, "127.0.0.1", p.http, sampleProxyV1[:3]), dialAndSendFrom(t, "127.0.0.1", p.tcp, "")
 	go p.stop()
 	testutil.WaitFor(t, "both connections to notice the shutdown", func() bool {

@@ -88,7 +88,7 @@ func TestRefusalsNameTheirSetting(t *testing.T) {
 func TestMalformedRequestIsRecordedUnderItsService(t *testing.T) {
 	table := untimedTable(startBackend(t, 1, nil))
 	table.Services[0].Routes = []string{"shop.example/cart"}
-	cfg := Config{MaxHead: 1 << 10, HeadTimeout: 100 * time.Millisecond}
+	cfg := Config{MaxHeaderBytes: 1 << 10, HeaderTimeout: 100 * time.Millisecond}
 	recorded := recordsOf(&cfg)
 	p := startWithConfig(t, cfg, table)
 
@@ -158,7 +158,7 @@ func TestCutResponsesHaveAReason(t *testing.T) {
 			return pp.start(t, cfg, untimedTable(pp.startRow(t, 1, serve))).send(t, "GET", "/", nil), recorded
 		}
 
-		_, recorded := request(Config{QuietTimeout: 100 * time.Millisecond}, silent)
+		_, recorded := request(Config{ResponseIdleTimeout: 100 * time.Millisecond}, silent)
 		wantReason(t, recorded, http.StatusOK, "(--quiet-timeout)")
 
 		_, recorded = request(Config{BodyTimeout: time.Second, MinBodyRate: 1 << 30}, endless)
@@ -186,7 +186,7 @@ func TestOrdinaryRequestsHaveNoReason(t *testing.T) {
 			w.WriteHeader(http.StatusForbidden)
 		}))
 		table.Services[0].Redirects = []Redirect{{From: "/old", To: "/new"}}
-		cfg := Config{GoneAfter: time.Millisecond}
+		cfg := Config{HalfCloseTimeout: time.Millisecond}
 		recorded := recordsOf(&cfg)
 		c := pp.start(t, cfg, table)
 

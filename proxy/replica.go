@@ -11,7 +11,7 @@ import (
 type Replica struct {
 	// Target has no Node if the replica has no container, and no Generation if that is not running.
 	Target
-	Inside netip.Addr `json:"Inside,omitzero"`
+	DiscoveryAddr netip.Addr `json:"Inside,omitzero"`
 	// Lost is true if its node is dead or has left.
 	Lost bool `json:"Lost,omitempty"`
 	// Expected is like that of the service, for this replica alone.
@@ -54,8 +54,8 @@ func (p *Proxy) updateReplicas(old, next *routingTable) {
 			}
 
 			s.replicas = append(s.replicas, current)
-			if r.Inside.IsValid() {
-				next.byAddr[r.Inside] = addressOwner{s.Name, r.Number}
+			if r.DiscoveryAddr.IsValid() {
+				next.byAddr[r.DiscoveryAddr] = addressOwner{s.Name, r.Number}
 			}
 		}
 	}

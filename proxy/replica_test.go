@@ -18,7 +18,7 @@ func TestReplicaAddressLeadsToOneContainerUntilItsNodeIsLost(t *testing.T) {
 		next := targetTable(index, port)
 		next.Services[0].Replicas = []Replica{
 			{Target: Target{Number: 1, Generation: 1, Node: "n1"}},
-			{Target: Target{Number: 2, Generation: 1, Node: "n2", IP: loopbackIP}, Inside: address, Lost: lost},
+			{Target: Target{Number: 2, Generation: 1, Node: "n2", IP: loopbackIP}, DiscoveryAddr: address, Lost: lost},
 		}
 		return next
 	}

@@ -194,7 +194,7 @@ func (c *clientConn) flush() error {
 
 // awaitUpstream starts the timeout for more response data from the upstream.
 func (c *clientConn) awaitUpstream() {
-	c.setTimeout(c.proxy.cfg.QuietTimeout)
+	c.setTimeout(c.proxy.cfg.ResponseIdleTimeout)
 	c.startProbing()
 }
 

@@ -152,10 +152,10 @@ func testExpiringIdleConnectionsAreNotReused(t *testing.T, via requestPath) {
 	}
 }
 
-// TestClientResetClosesUpstream checks that a reset does not wait for GoneAfter.
+// TestClientResetClosesUpstream checks that a reset does not wait for HalfCloseTimeout.
 func TestClientResetClosesUpstream(t *testing.T) {
 	received, ended := make(chan struct{}), make(chan struct{})
-	p := startWithConfig(t, Config{GoneAfter: time.Hour}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
+	p := startWithConfig(t, Config{HalfCloseTimeout: time.Hour}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
 		w.readHeader()
 		close(received)
 		w.expectEOF()

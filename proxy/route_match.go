@@ -69,7 +69,7 @@ func (r *routingTable) matchHost(host, path string) (s *service, known bool) {
 
 // noRouteError returns the response to a request that matches no service.
 func (r *routingTable) noRouteError(host string) error {
-	if r.table.Away { // other nodes may have a route
+	if r.table.Unavailable { // other nodes may have a route
 		return errNodeUnavailable
 	}
 	if r.isPreviewHost(host) {

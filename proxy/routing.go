@@ -73,7 +73,7 @@ func (p *Proxy) SetTable(t Table) {
 	}
 
 	next := &routingTable{
-		table: t, services: map[string]*service{}, byAddr: map[netip.Addr]addressOwner{}, certs: newCertStore(t.Names),
+		table: t, services: map[string]*service{}, byAddr: map[netip.Addr]addressOwner{}, certs: newCertStore(t.TLS),
 		changed: make(chan struct{}),
 	}
 	next.index.Store(t.Index)
@@ -84,8 +84,8 @@ func (p *Proxy) SetTable(t Table) {
 		svc.turns.SetBatched(t.BatchTurns && svc.turnMode == turns.LeasedMode)
 		svc.turns.SetRoundSize(len(svc.rowsWithTurns()))
 		next.services[s.Name] = svc
-		if s.Inside.IsValid() {
-			next.byAddr[s.Inside] = addressOwner{service: s.Name}
+		if s.DiscoveryAddr.IsValid() {
+			next.byAddr[s.DiscoveryAddr] = addressOwner{service: s.Name}
 		}
 		for _, r := range s.Routes {
 			next.addRoute(r, svc)
@@ -240,7 +240,7 @@ func (p *Proxy) tableRowCount() int {
 
 // sameTable compares everything but the index.
 func sameTable(a, b Table) bool {
-	return a.Away == b.Away && a.BatchTurns == b.BatchTurns && a.Names == b.Names &&
+	return a.Unavailable == b.Unavailable && a.BatchTurns == b.BatchTurns && a.TLS == b.TLS &&
 		slices.EqualFunc(a.Services, b.Services, sameService)
 }
 
@@ -256,7 +256,7 @@ func sameService(a, b Service) bool {
 		a.HealthTimeout == b.HealthTimeout,
 		a.StripPrefix == b.StripPrefix,
 		a.TCP == b.TCP,
-		a.Inside == b.Inside,
+		a.DiscoveryAddr == b.DiscoveryAddr,
 		slices.Equal(a.Headers, b.Headers),
 		slices.Equal(a.Redirects, b.Redirects),
 		a.Page == b.Page,

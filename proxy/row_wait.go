@@ -284,14 +284,14 @@ func (rs *requestState) plannedRemaining() time.Duration {
 }
 
 // checkWaitingClient returns an error if the client has left. One that has only closed its sending
-// side looks the same, so it still gets Hold, or GoneAfter over plain TCP, where that is common.
+// side looks the same, so it still gets Hold, or HalfCloseTimeout over plain TCP, where that is common.
 func (rs *requestState) checkWaitingClient() error {
 	if rs.client == nil {
 		return nil
 	}
 	patience := rs.proxy.cfg.Hold
 	if rs.client.detached.Load() {
-		patience = rs.proxy.cfg.GoneAfter
+		patience = rs.proxy.cfg.HalfCloseTimeout
 	}
 	switch closed, reset := rs.client.peerState(); {
 	case reset:

@@ -160,7 +160,7 @@ func TestTCPConnectionWithoutRowIsReset(t *testing.T) {
 func TestServiceAddressSelectsService(t *testing.T) {
 	table := actsTable(1, startBackends(t, 1)...)
 	table.Services = append(table.Services, Service{
-		Name: "users", Mode: "leased", Inside: netip.MustParseAddr(insideNetwork + ".7"),
+		Name: "users", Mode: "leased", DiscoveryAddr: netip.MustParseAddr(insideNetwork + ".7"),
 		Rows: []Row{startBackend(t, 7, func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "users") })},
 	})
 	p := startProxy(t, "n1", &turnCounter{}, table)

@@ -8,7 +8,7 @@ import (
 // During shutdown, the node waits briefly for requests on idle connections. The grace period is the
 // client's, so time in which the node itself is stalled does not count.
 
-// defaultLastCall is the default of Config.LastCall.
+// defaultLastCall is the default of Config.DrainIdleTimeout.
 const defaultLastCall = 10 * sweepInterval
 
 // handoverLastCall is the grace period when another process is already serving, so there is no
@@ -18,9 +18,9 @@ const handoverLastCall = 3 * time.Second
 
 func (p *Proxy) shutdownGrace() time.Duration {
 	if p.clients.takenOver.Load() {
-		return max(handoverLastCall, p.cfg.LastCall)
+		return max(handoverLastCall, p.cfg.DrainIdleTimeout)
 	}
-	return p.cfg.LastCall
+	return p.cfg.DrainIdleTimeout
 }
 
 // mayCloseIdle reports whether an idle connection may be closed for shutdown. A client that just

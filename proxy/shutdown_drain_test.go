@@ -132,9 +132,9 @@ func TestShutdownServesAcceptQueue(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			cfg := Config{Node: "n1", DrainTimeout: time.Hour, HeadTimeout: time.Hour, IdleTimeout: time.Hour, DialTimeout: testTimeout}
+			cfg := Config{Node: "n1", DrainTimeout: time.Hour, HeaderTimeout: time.Hour, IdleTimeout: time.Hour, DialTimeout: testTimeout}
 			if secure {
-				cfg.LastCall = testTimeout // these clients have more to send, and may be stalled by the test machine
+				cfg.DrainIdleTimeout = testTimeout // these clients have more to send, and the machine may stall them
 			}
 			p := New(cfg, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
 			p.SetTable(actsTable(1, startBackend(t, 1, nil)))
@@ -280,9 +280,9 @@ func TestInterruptedIdleConnectionServesPendingRequest(t *testing.T) {
 // handshake, and that a silent one does not delay shutdown.
 func TestHandshakeDuringShutdown(t *testing.T) {
 	for _, silent := range []bool{false, true} {
-		cfg := Config{DrainTimeout: time.Hour, HeadTimeout: time.Hour}
+		cfg := Config{DrainTimeout: time.Hour, HeaderTimeout: time.Hour}
 		if !silent {
-			cfg.LastCall = testTimeout
+			cfg.DrainIdleTimeout = testTimeout
 		}
 		p, addr := startTLSWithConfig(t, cfg, actsTable(1, startBackend(t, 1, nil)))
 		c, err := net.Dial("tcp", addr)

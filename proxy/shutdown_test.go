@@ -28,7 +28,8 @@ func TestStalledShutdownCompletesHandshake(t *testing.T) {
 	}
 	const grace = 2 * time.Second
 	p := New(Config{
-		Node: "n1", LastCall: grace, HeadTimeout: testTimeout, DrainTimeout: testTimeout, DialTimeout: testTimeout,
+		Node: "n1", DrainIdleTimeout: grace, HeaderTimeout: testTimeout, DrainTimeout: testTimeout,
+		DialTimeout: testTimeout,
 	}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
 	p.SetTable(actsTable(1, startBackend(t, 1, nil)))
 	ctx, stop := context.WithCancel(t.Context())

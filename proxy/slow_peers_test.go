@@ -26,7 +26,7 @@ func pausedBody(t *testing.T, p *testProxy) io.Reader {
 
 func TestCallByNameMayBeSlow(t *testing.T) {
 	cfg := Config{
-		HeadTimeout: slowClientLimit, BodyTimeout: slowClientLimit, MinBodyAfter: time.Millisecond, MinBodyRate: 1 << 20,
+		HeaderTimeout: slowClientLimit, BodyTimeout: slowClientLimit, MinBodyAfter: time.Millisecond, MinBodyRate: 1 << 20,
 	}
 
 	forEachForwardingPath(t, func(t *testing.T, pp protocolPair) {

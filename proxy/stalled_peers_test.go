@@ -76,7 +76,7 @@ func TestSlowReaderDoesNotBreakUpstreamConnection(t *testing.T) {
 	body := string(randomBytes(10_000))
 	var served atomic.Int64
 	goneAfter := 3 * time.Second // the row must always respond faster than this, even on a busy machine
-	p := startWithConfig(t, Config{GoneAfter: goneAfter}, untimedTable(startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) {
+	p := startWithConfig(t, Config{HalfCloseTimeout: goneAfter}, untimedTable(startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) {
 		served.Add(1)
 		io.WriteString(w, body)
 	})))
@@ -120,7 +120,7 @@ func TestTunnelSurvivesHalfClose(t *testing.T) {
 		<-reply.Done()
 		c.send("and bye")
 	})
-	p := startWithConfig(t, Config{GoneAfter: goneAfter}, untimedTable(row))
+	p := startWithConfig(t, Config{HalfCloseTimeout: goneAfter}, untimedTable(row))
 	c := dialProxy(t, p)
 	c.send("GET / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
 	if header := c.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 101 ") {
@@ -250,12 +250,12 @@ func TestLimitsAreCounted(t *testing.T) {
 		got   string // expected prefix of the response
 	}{
 		"hold":       {cfg: Config{Hold: 50 * time.Millisecond}, sent: followUpRequest, got: "HTTP/1.1 503 "},
-		"fields":     {cfg: Config{MaxFields: 8}, sent: "GET / HTTP/1.1\r\nHost: h\r\n" + strings.Repeat("X: y\r\n", 9) + "\r\n", got: "HTTP/1.1 431 "},
-		"quiet_time": {cfg: Config{QuietTimeout: 200 * time.Millisecond}, rows: func(t *testing.T) []Row { return []Row{scriptedRow(t, 1, half)} }, sent: getRequest, got: "HTTP/1.1 200 "},
+		"fields":     {cfg: Config{MaxHeaderFields: 8}, sent: "GET / HTTP/1.1\r\nHost: h\r\n" + strings.Repeat("X: y\r\n", 9) + "\r\n", got: "HTTP/1.1 431 "},
+		"quiet_time": {cfg: Config{ResponseIdleTimeout: 200 * time.Millisecond}, rows: func(t *testing.T) []Row { return []Row{scriptedRow(t, 1, half)} }, sent: getRequest, got: "HTTP/1.1 200 "},
 		"dial_time": {cfg: Config{
 			DialTimeout: 100 * time.Millisecond, Hold: 50 * time.Millisecond,
 		}, rows: func(t *testing.T) []Row { return []Row{unreachableRow(t)} }, sent: followUpRequest, got: "HTTP/1.1 502 "},
-		"gone_time": {cfg: Config{GoneAfter: 200 * time.Millisecond}, rows: func(t *testing.T) []Row { return []Row{scriptedRow(t, 1, silent)} }, sent: getRequest, close: true},
+		"gone_time": {cfg: Config{HalfCloseTimeout: 200 * time.Millisecond}, rows: func(t *testing.T) []Row { return []Row{scriptedRow(t, 1, silent)} }, sent: getRequest, close: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			registry := prometheus.NewRegistry()

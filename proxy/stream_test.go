@@ -212,7 +212,8 @@ func TestLongPoll(t *testing.T) { onBothPaths(t, testLongPoll) }
 
 func testLongPoll(t *testing.T, via requestPath) {
 	const short = 200 * time.Millisecond
-	limits := Config{HeadTimeout: short, IdleTimeout: short, BodyTimeout: short, Hold: short, DialTimeout: testTimeout}
+	limits := Config{HeaderTimeout: short, IdleTimeout: short, BodyTimeout: short, Hold: short,
+		DialTimeout: testTimeout}
 	for _, request := range []string{
 		"GET / HTTP/1.1\r\nHost: h\r\n\r\n",
 		"POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhi\r\n0\r\n\r\n",
@@ -242,7 +243,7 @@ func testLongPoll(t *testing.T, via requestPath) {
 	}
 }
 
-// TestIdleStreamTimeout checks that a paused stream survives until QuietTimeout, and is then
+// TestIdleStreamTimeout checks that a paused stream survives until ResponseIdleTimeout, and is then
 // visibly truncated.
 func TestIdleStreamTimeout(t *testing.T) {
 	const pause = 300 * time.Millisecond
@@ -255,7 +256,8 @@ func TestIdleStreamTimeout(t *testing.T) {
 		}
 	}
 	open := func(quiet time.Duration, resume <-chan struct{}) (*testProxy, *scriptedConn) {
-		cfg := Config{QuietTimeout: quiet, IdleTimeout: pause / 3, BodyTimeout: pause / 3, HeadTimeout: pause / 3}
+		cfg := Config{ResponseIdleTimeout: quiet, IdleTimeout: pause / 3, BodyTimeout: pause / 3,
+			HeaderTimeout: pause / 3}
 		p := startWithConfig(t, cfg, untimedTable(scriptedRow(t, 1, stream(resume))))
 		w := dialProxy(t, p)
 		w.send("GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n")

@@ -21,8 +21,8 @@ type Row struct {
 	// update that changes them.
 	HealthPath string `json:"HealthPath"`
 	HealthHost string `json:"HealthHost"`
-	// Unasked is true if the row has no HTTP health check although its service has one.
-	Unasked bool `json:"Unasked,omitempty"`
+	// NoHTTPCheck is true if the row has no HTTP health check although its service has one.
+	NoHTTPCheck bool `json:"Unasked,omitempty"`
 	// Draining rows finish their in-flight requests and get no new ones.
 	Draining bool `json:"Draining"`
 	// Fallback rows get a request only when no other row can take it.
@@ -44,9 +44,9 @@ type Service struct {
 	HealthTimeout time.Duration `json:"HealthTimeout"` // timeout of one health check; 0 means defaultHealthTimeout
 	StripPrefix   bool          `json:"StripPrefix"`   // remove the route's prefix before forwarding
 	TCP           bool          `json:"TCP,omitzero"`  // proxy connections as plain TCP
-	// Inside is the service discovery address of the service on this host. All ports of that
+	// DiscoveryAddr is the service discovery address of the service on this host. All ports of that
 	// address belong to the service.
-	Inside         netip.Addr    `json:"Inside,omitzero"`
+	DiscoveryAddr  netip.Addr    `json:"Inside,omitzero"`
 	Headers        []Header      `json:"Headers,omitempty"`
 	Redirects      []Redirect    `json:"Redirects,omitempty"`
 	Page           string        `json:"Page,omitempty"` // HTML error page for browsers when no row responds
@@ -57,7 +57,7 @@ type Service struct {
 	MaxBody        int64         `json:"MaxBody"`           // bytes
 	Timeout        time.Duration `json:"Timeout"`
 
-	// Port is the declared port, to which Rows lead. If it is 0, all ports of Inside lead there.
+	// Port is the declared port, to which Rows lead. If it is 0, all ports of DiscoveryAddr lead there.
 	Port int `json:"Port,omitzero"`
 	// Targets serve the other ports.
 	Targets []Target `json:"Targets,omitempty"`
@@ -134,14 +134,14 @@ type RateLimit struct {
 // Table is the routing configuration of a proxy. It must not be modified after it is passed to the
 // proxy.
 type Table struct {
-	Index    uint64    `json:"Index"`
-	Services []Service `json:"Services"`
-	Away     bool      `json:"Away"` // this node should get no new clients
+	Index       uint64    `json:"Index"`
+	Services    []Service `json:"Services"`
+	Unavailable bool      `json:"Away"` // this node should get no new clients
 	// BatchTurns is true if the cluster accepts turns.TakeRequest.Batched. Leases are then long.
 	BatchTurns bool `json:"BatchTurns,omitempty"`
-	// Names holds the TLS material, or nil if there is none. Changes are detected by comparing
+	// TLS holds the TLS material, or nil if there is none. Changes are detected by comparing
 	// pointers.
-	Names *TLSMaterial `json:"-"` // contains private keys
+	TLS *TLSMaterial `json:"-"` // contains private keys
 }
 
 // Suspects is notified of rows that failed a request. It must not block.

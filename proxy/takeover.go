@@ -22,7 +22,7 @@ func (p *Proxy) AddServed(service string, n uint64) {
 // TLS material because it contains private keys, so this proxy keeps its own.
 func (p *Proxy) Follow(t Table) {
 	if r := p.routing.Load(); r != nil {
-		t.Names = r.table.Names
+		t.TLS = r.table.TLS
 	}
 	p.SetTable(t)
 }

@@ -107,7 +107,7 @@ func (c *clientConn) dialAnyUpstream(state *requestState) (*upstreamConn, error)
 }
 
 // copyBothWays relays data in both directions and supports half-close. After the row has closed its
-// side, the client has QuietTimeout to finish.
+// side, the client has ResponseIdleTimeout to finish.
 func (c *clientConn) copyBothWays(rc *upstreamConn) {
 	client, ok := c.conn.(*net.TCPConn)
 	if !ok {
@@ -127,7 +127,7 @@ func (c *clientConn) copyBothWays(rc *upstreamConn) {
 		client.SetDeadline(longAgo)
 	} else {
 		client.CloseWrite()
-		c.setTimeout(c.proxy.cfg.QuietTimeout)
+		c.setTimeout(c.proxy.cfg.ResponseIdleTimeout)
 	}
 	upload.Wait()
 }

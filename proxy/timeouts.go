@@ -204,7 +204,7 @@ const (
 
 // probeSockets aborts the wait for a silent upstream if the client has disconnected, because the
 // request would otherwise occupy the row until it next sends. A reset counts immediately, but a
-// half-closed client gets GoneAfter. It also aborts the wait if the row's host does not acknowledge
+// half-closed client gets HalfCloseTimeout. It also aborts the wait if the row's host does not acknowledge
 // the request, so that another row can be tried.
 func (c *clientConn) probeSockets(silentSince, now int64) {
 	if c.probedSince != silentSince {
@@ -218,7 +218,7 @@ func (c *clientConn) probeSockets(silentSince, now int64) {
 	c.nextProbe = now + min(max(waited/8, minProbeInterval.Milliseconds()), maxProbeInterval.Milliseconds())
 
 	closed, reset := c.notePeerState(now)
-	gone := reset || (closed && waited >= c.proxy.cfg.GoneAfter.Milliseconds())
+	gone := reset || (closed && waited >= c.proxy.cfg.HalfCloseTimeout.Milliseconds())
 	if !gone && waited < ackTimeout.Milliseconds() {
 		return
 	}

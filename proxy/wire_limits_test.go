@@ -9,7 +9,7 @@ import (
 // TestWireLimits checks the status code of each limit, and that input exactly at a limit is
 // accepted.
 func TestWireLimits(t *testing.T) {
-	headerLimit := func(c *Config, _ *Service) { c.MaxHead, c.MaxFields, c.MaxTarget = 1024, 8, 64 }
+	headerLimit := func(c *Config, _ *Service) { c.MaxHeaderBytes, c.MaxHeaderFields, c.MaxTarget = 1024, 8, 64 }
 	body := func(_ *Config, s *Service) { s.MaxBody = 5 }
 	fields := func(n int) string { return "GET / HTTP/1.1\r\nHost: h\r\n" + strings.Repeat("X: y\r\n", n-1) + "\r\n" }
 	header := func(n int) string {
@@ -41,8 +41,8 @@ func TestWireLimits(t *testing.T) {
 		{name: "chunks above the limit together", configure: body, sent: chunked + "3\r\nhel\r\n", row: []upstreamStep{{expect: forwardedChunked + "3\r\nhel\r\n", reply: hint}}, want: hint, more: []clientStep{{"3\r\nlo!\r\n0\r\n\r\n" + secondRequest, tooLarge}}, closesClient: true, closesUpstream: true},
 		{name: "a huge chunk size", configure: body, sent: chunked + "ffffffff\r\nhello!", row: []upstreamStep{{expect: forwardedChunked}}, want: tooLarge, closesClient: true, closesUpstream: true},
 
-		{name: "a stalled request line", configure: func(c *Config, _ *Service) { c.HeadTimeout = 100 * time.Millisecond }, sent: "GET / HT", want: errorAndClose(408, errHeaderTimeout), closesClient: true},
-		{name: "a stalled header", configure: func(c *Config, _ *Service) { c.HeadTimeout = 100 * time.Millisecond }, sent: "GET / HTTP/1.1\r\nHost: h\r\n", want: errorAndClose(408, errHeaderTimeout), closesClient: true},
+		{name: "a stalled request line", configure: func(c *Config, _ *Service) { c.HeaderTimeout = 100 * time.Millisecond }, sent: "GET / HT", want: errorAndClose(408, errHeaderTimeout), closesClient: true},
+		{name: "a stalled header", configure: func(c *Config, _ *Service) { c.HeaderTimeout = 100 * time.Millisecond }, sent: "GET / HTTP/1.1\r\nHost: h\r\n", want: errorAndClose(408, errHeaderTimeout), closesClient: true},
 		{name: "a stalled body", configure: func(c *Config, _ *Service) { c.BodyTimeout = 300 * time.Millisecond }, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\n",
 			row: []upstreamStep{{expect: "POST / HTTP/1.1\r\nHost: h\r\n{proxy}Content-Length: 5\r\n\r\n"}}, want: errorAndClose(408, errBodyTimeout), closesClient: true, closesUpstream: true},
 		{name: "a stalled chunked body", configure: func(c *Config, _ *Service) { c.BodyTimeout = 300 * time.Millisecond }, sent: chunked,

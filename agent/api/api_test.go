@@ -46,7 +46,7 @@ type fakeNode struct {
 // noImages is a node without images.
 type noImages struct{}
 
-func (noImages) AboutImage(context.Context, string) (ImageDetails, error) {
+func (noImages) InspectImage(context.Context, string) (ImageDetails, error) {
 	return ImageDetails{}, ErrBadRequest
 }
 func (noImages) SendImage(context.Context, string, int, io.Writer) error { return ErrBadRequest }
@@ -57,7 +57,7 @@ func (noImages) OfferImage(context.Context, ImageOffer) (ImageUploadPlan, error)
 	return ImageUploadPlan{}, ErrBadRequest
 }
 func (noImages) PushImage(context.Context, ImageOffer) error { return ErrBadRequest }
-func (noImages) TakeLayer(context.Context, string, string, int64, int64, io.Reader) error {
+func (noImages) ReceiveLayer(context.Context, string, string, int64, int64, io.Reader) error {
 	return ErrBadRequest
 }
 func (noImages) Login(context.Context, string, string, string) (fsm.PutRegistry, error) {
@@ -106,7 +106,7 @@ func (n *fakeNode) Init(context.Context, string) (Admission, error) {
 func (n *fakeNode) Join(_ context.Context, addr, _ string) (Admission, error) {
 	return Admission{}, fmt.Errorf("%w: address %q", ErrBadRequest, addr)
 }
-func (n *fakeNode) Understood(_ context.Context, c fsm.Command) error {
+func (n *fakeNode) CheckSupported(_ context.Context, c fsm.Command) error {
 	if level, key := fsm.RequiredLevel(c); level > n.View().AtLevel() {
 		return fmt.Errorf("%w: %s", fsm.ErrLevel, key)
 	}

@@ -168,7 +168,7 @@ func TestScopedAuditBeginsWithTheCurrentProject(t *testing.T) {
 	}
 	for _, c := range []fsm.Command{
 		fsm.PutProject{Name: "again", Isolated: true, Settings: fsm.ProjectSettings{CallAll: true}, Base: created},
-		fsm.Grant{Person: fsm.User{Name: "ci", Role: fsm.RoleAdmin, Key: "k2", Projects: "again"}},
+		fsm.Grant{User: fsm.User{Name: "ci", Role: fsm.RoleAdmin, Key: "k2", Projects: "again"}},
 	} {
 		if _, err := n.ProposeHere(t.Context(), c); err != nil {
 			t.Fatal(err)

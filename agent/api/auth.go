@@ -86,7 +86,7 @@ type Trust struct {
 	Authorities []AuthorityInfo `json:"authorities"`
 	Token       TokenInfo       `json:"token"`
 	Gossip      []KeyInfo       `json:"gossip"`
-	People      []UserInfo      `json:"people"`
+	Users       []UserInfo      `json:"people"`
 	Revoked     []RevokedInfo   `json:"revoked"`
 	Pending     string          `json:"pending"` // what a key rotation is waiting for; empty if there is none
 }
@@ -205,7 +205,7 @@ const maxAdmitBody = 16 << 10
 const rateLimitDelay = 50 * time.Millisecond
 
 func (s *Server) admit(w http.ResponseWriter, r *http.Request) {
-	done, err := s.backend.Admitter.MayTry(r.RemoteAddr) // before reading the body
+	done, err := s.backend.Admitter.BeginAttempt(r.RemoteAddr) // before reading the body
 	if err != nil {
 		select { // slow down floods
 		case <-time.After(rateLimitDelay):

@@ -203,14 +203,14 @@ func FuzzJoinBody(f *testing.F) {
 func TestProposalAuthorization(t *testing.T) {
 	n, _ := startLeader(t)
 	for _, p := range []fsm.User{{Name: "ada", Role: fsm.RoleAdmin, Key: "ka"}, {Name: "dan", Role: fsm.RoleDeploy, Key: "kd"}} {
-		if _, err := n.ProposeHere(t.Context(), fsm.Grant{Person: p}); err != nil {
+		if _, err := n.ProposeHere(t.Context(), fsm.Grant{User: p}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	v := n.View()
 	caller := Identity{Name: "node n2", Node: "n2", Key: "k2"}
 	grant := func(by string) fsm.Command {
-		return fsm.Grant{Person: fsm.User{Name: "eve", Role: fsm.RoleAdmin, By: by}}
+		return fsm.Grant{User: fsm.User{Name: "eve", Role: fsm.RoleAdmin, By: by}}
 	}
 	for name, x := range map[string]struct {
 		c   fsm.Command
@@ -321,7 +321,7 @@ func (*fakeNode) NewJoinToken(context.Context, TokenRequest, string) (JoinToken,
 func (*fakeNode) Grant(context.Context, GrantRequest, string) (Granted, error) {
 	return Granted{}, ErrNotMember
 }
-func (n *fakeNode) MayTry(string) (func(error), error) {
+func (n *fakeNode) BeginAttempt(string) (func(error), error) {
 	if n.rateLimited {
 		return nil, fmt.Errorf("%w: wait 7s", ErrTooMany)
 	}
@@ -334,7 +334,7 @@ func (*fakeNode) RotateCA(context.Context, string, crypto.PublicKey) (Rotated, e
 	return Rotated{}, ErrNotMember
 }
 func (*fakeNode) Seal(s appspec.Spec) (appspec.Spec, error) { return s, nil }
-func (*fakeNode) TakeVote(context.Context, string) error    { return ErrNoLeader }
+func (*fakeNode) RemoveVoter(context.Context, string) error { return ErrNoLeader }
 
 // A page that uses DNS rebinding cannot read anything.
 func TestRequireDirectHost(t *testing.T) {

@@ -100,8 +100,8 @@ type Proposer interface {
 
 // Upgrader lets nodes of two releases share a cluster.
 type Upgrader interface {
-	// Understood returns an error if some node would not understand a command.
-	Understood(ctx context.Context, c fsm.Command) error
+	// CheckSupported returns an error if some node would not understand a command.
+	CheckSupported(ctx context.Context, c fsm.Command) error
 	// FinishUpgrade raises the state level to the highest that every node supports.
 	FinishUpgrade(ctx context.Context, by string) (Upgrade, error)
 }
@@ -127,8 +127,8 @@ type NodeManager interface {
 type QuorumManager interface {
 	// Transfer transfers leadership. by is empty if another node forwarded the request.
 	Transfer(ctx context.Context, to, by string) error
-	// TakeVote removes a rejoining node from the Raft configuration. It fails on a follower.
-	TakeVote(ctx context.Context, id string) error
+	// RemoveVoter removes a rejoining node from the Raft configuration. It fails on a follower.
+	RemoveVoter(ctx context.Context, id string) error
 }
 
 // Recoverer restores a cluster that has permanently lost its quorum.
@@ -185,9 +185,9 @@ type FaultInjector interface {
 
 // Admitter admits new nodes and manages the join token.
 type Admitter interface {
-	// MayTry counts a join attempt from an address, and refuses it after too many failures. The
+	// BeginAttempt counts a join attempt from an address, and refuses it after too many failures. The
 	// caller must report the result to done; a nil error does not count against the address.
-	MayTry(from string) (done func(error), err error)
+	BeginAttempt(from string) (done func(error), err error)
 	// Admit admits a node whose connection presented key.
 	Admit(ctx context.Context, r AdmitRequest, key string) (Admitted, error)
 	JoinToken(ctx context.Context) (JoinToken, error)
@@ -240,8 +240,8 @@ type ImageVolumeReader interface {
 
 // ImageSource serves this node's images to other nodes.
 type ImageSource interface {
-	// AboutImage describes the local image with that key.
-	AboutImage(ctx context.Context, key string) (ImageDetails, error)
+	// InspectImage describes the local image with that key.
+	InspectImage(ctx context.Context, key string) (ImageDetails, error)
 	// SendImage writes an archive of the image without the given number of base layers.
 	SendImage(ctx context.Context, key string, without int, w io.Writer) error
 	// Machine returns how many of an image's base layers this node has, and the node's platform.
@@ -252,8 +252,8 @@ type ImageSource interface {
 type ImageReceiver interface {
 	// OfferImage returns which parts of an image have to be uploaded.
 	OfferImage(ctx context.Context, o ImageOffer) (ImageUploadPlan, error)
-	// TakeLayer receives a layer, starting at offset from. size is that of the whole layer.
-	TakeLayer(ctx context.Context, key, layer string, from, size int64, r io.Reader) error
+	// ReceiveLayer receives a layer, starting at offset from. size is that of the whole layer.
+	ReceiveLayer(ctx context.Context, key, layer string, from, size int64, r io.Reader) error
 	// PushImage distributes an image to every node after its layers have been uploaded.
 	PushImage(ctx context.Context, o ImageOffer) error
 }

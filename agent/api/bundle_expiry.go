@@ -14,7 +14,7 @@ const bundleWarningPeriod = 14 * 24 * time.Hour
 // ExpiringBundles lists the users whose bundles expire soon, or have just expired. They do not make
 // the cluster impaired.
 func ExpiringBundles(v *fsm.State, now time.Time) (out []Impairment) {
-	for _, user := range v.Trust.People {
+	for _, user := range v.Trust.Users {
 		until, verb := time.UnixMilli(user.Until), "expires"
 		if until.Sub(now).Abs() > bundleWarningPeriod {
 			continue

@@ -22,13 +22,13 @@ func certificateOverrides(v *fsm.State, c fsm.Certificate, now int64) (out []Cer
 	if c.Pair.Until <= now {
 		return nil
 	}
-	if !c.Own {
+	if !c.Uploaded {
 		return acmeOverrides(v, c.Names[0], now)
 	}
 
 	var shared []string
 	for _, other := range v.Certificates {
-		if other.Own && !slices.Equal(other.Names, c.Names) {
+		if other.Uploaded && !slices.Equal(other.Names, c.Names) {
 			shared = append(shared, slices.DeleteFunc(slices.Clone(other.Names), func(name string) bool { return !c.Covers(name) })...)
 		}
 	}

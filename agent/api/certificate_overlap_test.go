@@ -43,7 +43,7 @@ func TestRepeatedUploadIsServedOrSaysWhyNot(t *testing.T) {
 
 func TestListShowsUploadsThatReplaceACMECertificates(t *testing.T) {
 	v := &fsm.State{Certificates: []fsm.Certificate{
-		{Names: []string{"*.a.test"}, Own: true, Pair: fsm.KeyPair{Until: 50}},
+		{Names: []string{"*.a.test"}, Uploaded: true, Pair: fsm.KeyPair{Until: 50}},
 		{Names: []string{"www.a.test"}, Pair: fsm.KeyPair{Until: 90}},
 	}}
 	for now, want := range map[int64][]CertificateOverride{1: {{"www.a.test", []string{"*.a.test"}}}, 50: nil} {
@@ -59,7 +59,7 @@ func TestPutReportsNamesThatKeepAnotherCertificate(t *testing.T) {
 		11: {{"a.test", old}, {"www.b.test", old}},
 		12: {{"www.b.test", old}},
 	} {
-		v := &fsm.State{Level: level, Certificates: []fsm.Certificate{{Names: old, Own: true, Pair: fsm.KeyPair{Key: "old", Until: 365}}}}
+		v := &fsm.State{Level: level, Certificates: []fsm.Certificate{{Names: old, Uploaded: true, Pair: fsm.KeyPair{Key: "old", Until: 365}}}}
 		put := fsm.PutCertificate{Names: []string{"*.b.test", "a.test", "c.test"}, Pair: fsm.KeyPair{Chain: []byte("new"), Key: "new", Until: 90}}
 		v, err := stateAfterPut(v, put)
 		if err != nil {

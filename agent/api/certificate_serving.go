@@ -25,10 +25,10 @@ type TLSReport struct {
 
 // LoadFailure is a stored certificate that a node cannot load.
 type LoadFailure struct {
-	Names  []string  `json:"names"`
-	Own    bool      `json:"own,omitempty"`
-	Reason string    `json:"reason"`
-	Since  time.Time `json:"since"`
+	Names    []string  `json:"names"`
+	Uploaded bool      `json:"own,omitempty"`
+	Reason   string    `json:"reason"`
+	Since    time.Time `json:"since"`
 }
 
 // FileCertificate is a certificate that one node reads from its own files.
@@ -161,7 +161,7 @@ func (sr servingReports) markUnserved(c *CertificateInfo) {
 		r := sr.byNode[node]
 		reason := closedPortReason(r)
 		for _, f := range r.TLS.Failures {
-			if f.Own == c.Own && slices.Equal(f.Names, c.Names) && !r.TLS.Off {
+			if f.Uploaded == c.Uploaded && slices.Equal(f.Names, c.Names) && !r.TLS.Off {
 				c.State, reason = "failed", "it cannot be loaded: "+f.Reason
 			}
 		}
@@ -209,7 +209,7 @@ func (s *Server) markRejectedChains(list []CertificateInfo, v *fsm.State) {
 		return
 	}
 	for i, c := range list {
-		if !c.Own || c.State != "valid" {
+		if !c.Uploaded || c.State != "valid" {
 			continue
 		}
 		stored, _ := v.Certificate(c.Names...)

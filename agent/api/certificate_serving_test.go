@@ -23,12 +23,13 @@ func TestListShowsWhatTheNodesServe(t *testing.T) {
 	now, shop := time.Now(), []string{"shop.test"}
 	reports := map[string]Report{
 		"n1": {TLS: &TLSReport{Open: true, File: &FileCertificate{Names: []string{"file.test"}, Until: now}}},
-		"n2": {TLS: &TLSReport{Open: true, Failures: []LoadFailure{{Names: shop, Own: true, Reason: "wrong key"}}}},
+		"n2": {TLS: &TLSReport{Open: true, Failures: []LoadFailure{{Names: shop, Uploaded: true,
+			Reason: "wrong key"}}}},
 		"n3": {TLS: &TLSReport{PortError: "address in use"}},
 		"n4": {},
 	}
 	list := CertificateList{Certificates: []CertificateInfo{
-		{Names: shop, Own: true, State: "valid"}, {Names: shop, State: "valid"},
+		{Names: shop, Uploaded: true, State: "valid"}, {Names: shop, State: "valid"},
 	}}
 	newServingReports(stateWithNodes("n1", "n2", "n3", "n4", "n5"), reports, 0).addTo(&list, now)
 

@@ -35,15 +35,15 @@ type ACMEInfo struct {
 
 // CertificateInfo describes a certificate, or a name that has none.
 type CertificateInfo struct {
-	Names  []string  `json:"names"`
-	Own    bool      `json:"own"` // uploaded by a user
-	Issuer string    `json:"issuer,omitempty"`
-	Until  time.Time `json:"until,omitzero"`
-	State  string    `json:"state"`            // valid, ended, ordered, failed or none
-	Reason string    `json:"reason,omitempty"` // why the last order failed, or why there is no certificate
-	Tried  time.Time `json:"tried,omitzero"`
-	Next   time.Time `json:"next,omitzero"` // earliest time of the next order
-	By     string    `json:"by,omitempty"`
+	Names    []string  `json:"names"`
+	Uploaded bool      `json:"own"`
+	Issuer   string    `json:"issuer,omitempty"`
+	Until    time.Time `json:"until,omitzero"`
+	State    string    `json:"state"`            // valid, ended, ordered, failed or none
+	Reason   string    `json:"reason,omitempty"` // why the last order failed, or why there is no certificate
+	Tried    time.Time `json:"tried,omitzero"`
+	Next     time.Time `json:"next,omitzero"` // earliest time of the next order
+	By       string    `json:"by,omitempty"`
 	// Overridden are the names that the certificate covers, but for which an uploaded one is served.
 	Overridden []CertificateOverride `json:"overridden,omitempty"`
 	// Unserved are the nodes that do not serve it. Reason has them as text.
@@ -73,9 +73,9 @@ func Certificates(v *fsm.State, now time.Time) CertificateList {
 
 	ordered := v.ACMENames(now.UnixMilli())
 	for _, c := range certificateEntries(v, ordered) {
-		i := CertificateInfo{Names: c.Names, Own: c.Own, Issuer: c.Pair.Issuer, Until: TimeOf(c.Pair.Until),
+		i := CertificateInfo{Names: c.Names, Uploaded: c.Uploaded, Issuer: c.Pair.Issuer, Until: TimeOf(c.Pair.Until),
 			Reason: c.Reason, Tried: TimeOf(c.TriedAt), By: c.By}
-		if out.ACME != nil && !c.Own && slices.Contains(ordered, c.Names[0]) {
+		if out.ACME != nil && !c.Uploaded && slices.Contains(ordered, c.Names[0]) {
 			i.Next = TimeOf(v.ACME.NextOrder(c))
 		}
 
@@ -105,14 +105,14 @@ func Certificates(v *fsm.State, now time.Time) CertificateList {
 // gets a separate entry.
 func certificateEntries(v *fsm.State, ordered []string) (out []fsm.Certificate) {
 	for _, c := range v.Certificates {
-		if !c.Own {
+		if !c.Uploaded {
 			out = append(out, c)
 			continue
 		}
-		out = append(out, fsm.Certificate{Names: c.Names, Own: true, Pair: c.Pair, By: c.By})
+		out = append(out, fsm.Certificate{Names: c.Names, Uploaded: true, Pair: c.Pair, By: c.By})
 		// The fallback is listed once it has been issued, or while it is being ordered.
 		if c.Fallback.Until > 0 || (c.TriedAt > 0 && slices.Contains(ordered, c.Names[0])) {
-			c.Own = false
+			c.Uploaded = false
 			c.Pair = c.Fallback
 			c.By = ""
 			out = append(out, c)
@@ -204,7 +204,7 @@ func (s *Server) storeCertificate(ctx context.Context, c fsm.PutCertificate) (i 
 	}
 
 	stored, _ := v.Certificate(c.Names...)
-	i = CertificateInfo{Names: c.Names, Own: true, Issuer: c.Pair.Issuer, Until: TimeOf(c.Pair.Until),
+	i = CertificateInfo{Names: c.Names, Uploaded: true, Issuer: c.Pair.Issuer, Until: TimeOf(c.Pair.Until),
 		State: "valid", By: c.By}
 	i.Overridden = certificateOverrides(v, stored, time.Now().UnixMilli())
 	if err := checkServed(stored, i.Overridden); err != nil {
@@ -258,10 +258,10 @@ func findCertificateToRemove(v *fsm.State, names []string) ([]string, error) {
 	slices.Sort(names)
 
 	exact, exists := v.Certificate(names...)
-	if !exact.Own { // prefer an uploaded certificate with additional names to an ACME one
+	if !exact.Uploaded { // prefer an uploaded certificate with additional names to an ACME one
 		var matches []string
 		for _, c := range v.Certificates {
-			if c.Own && len(names) > 0 && !slices.ContainsFunc(names, func(n string) bool { return !slices.Contains(c.Names, n) }) {
+			if c.Uploaded && len(names) > 0 && !slices.ContainsFunc(names, func(n string) bool { return !slices.Contains(c.Names, n) }) {
 				matches = append(matches, strings.Join(c.Names, " "))
 			}
 		}
@@ -278,7 +278,8 @@ func findCertificateToRemove(v *fsm.State, names []string) ([]string, error) {
 		}
 	}
 
-	if !exact.Own && v.ACME.Directory != "" && (!strings.HasPrefix(names[0], "*") || v.DNS.Login.Covers(names[0])) {
+	if !exact.Uploaded && v.ACME.Directory != "" &&
+		(!strings.HasPrefix(names[0], "*") || v.DNS.Login.Covers(names[0])) {
 		for _, s := range v.Services {
 			if !s.Removing && slices.ContainsFunc(s.Spec.Hosts, func(h string) bool { return appspec.NormalHost(h) == names[0] }) {
 				return nil, fmt.Errorf("%w: service %s has the host %s, so a new certificate would be ordered: remove the name from its hosts, or upload your own certificate",
@@ -291,7 +292,7 @@ func findCertificateToRemove(v *fsm.State, names []string) ([]string, error) {
 }
 
 func (s *Server) setACME(w http.ResponseWriter, r *http.Request, body ACMEAccount) {
-	err := s.backend.Upgrader.Understood(r.Context(), fsm.SetACME{By: "x"})
+	err := s.backend.Upgrader.CheckSupported(r.Context(), fsm.SetACME{By: "x"})
 	if err == nil { // before an account is registered
 		err = s.view().CheckHTTPSPort()
 	}

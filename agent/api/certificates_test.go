@@ -18,13 +18,13 @@ func stateWithCertificates(now time.Time) *fsm.State {
 		Level: fsm.NewestLevel, ACME: fsm.ACME{Directory: "https://acme.example/dir", Key: "sealed:00"},
 		Services: []fsm.Service{{Name: "shop", Spec: appspec.Spec{Hosts: []string{"a.example", "b.example", "new.example", "*.new.example", "own.example"}}}},
 		Certificates: []fsm.Certificate{
-			{Names: []string{"*.own.example", "own.example"}, Own: true, Pair: pair(time.Hour)},
+			{Names: []string{"*.own.example", "own.example"}, Uploaded: true, Pair: pair(time.Hour)},
 			{Names: []string{"a.example"}, Pair: pair(90 * time.Hour)},
 			{Names: []string{"b.example"}, Reason: "no such host", RetryAt: now.Add(time.Hour).UnixMilli()},
 			{Names: []string{"c.example"}, Pair: pair(-time.Hour)},
-			{Names: []string{"own.example", "x.example"}, Own: true, Pair: pair(time.Hour)},
+			{Names: []string{"own.example", "x.example"}, Uploaded: true, Pair: pair(time.Hour)},
 			{Names: []string{"x.example"}, Pair: pair(time.Hour)},
-			{Names: []string{"z.example"}, Asked: true},
+			{Names: []string{"z.example"}, Requested: true},
 		},
 	}
 }

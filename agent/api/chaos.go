@@ -31,7 +31,7 @@ type ChaosRequest struct {
 	Service string `json:"service,omitempty"` // empty selects the first service that can tolerate it
 	Number  int    `json:"number,omitempty"`  // 0 selects any container
 	PauseMS int64  `json:"pause_ms,omitempty"`
-	Try     bool   `json:"try,omitempty"` // dry run: only report the target
+	DryRun  bool   `json:"try,omitempty"` // dry run: only report the target
 	// Local marks a request forwarded to the target node after the safety check has passed.
 	Local bool `json:"local,omitempty"`
 }

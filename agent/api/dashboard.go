@@ -26,7 +26,7 @@ th, td { text-align: left; padding: .25rem .8rem .25rem 0; border-bottom: 1px so
 {{with .Status.Pending}}<h2>Pending actions</h2><table><tr><th>Action<th>Due in<th>Reason</tr>
 {{range .}}<tr><td>{{.What}}<td>{{.DueInMS}} ms<td>{{.Reason}}</tr>{{end}}</table>
 {{end}}<h2>Services</h2><table><tr><th>Service<th>Desired<th>Healthy<th>Range<th>Turn<th>Requests<th>Hosts<th>Reason</tr>
-{{range .Status.Services}}<tr><td>{{.Name}}<td>{{.Desired}}<td>{{.Healthy}}<td>{{.Min}}-{{.Max}}<td>{{.Turn}}<td>{{.RequestsInWindow}}<td>{{if .Inside}}-{{else}}{{range .Hosts}}{{.}} {{else}}any host{{end}}{{end}}<td>{{.ScaleReason}}</tr>{{end}}</table>
+{{range .Status.Services}}<tr><td>{{.Name}}<td>{{.Desired}}<td>{{.Healthy}}<td>{{.Min}}-{{.Max}}<td>{{.Turn}}<td>{{.RequestsInWindow}}<td>{{if .Private}}-{{else}}{{range .Hosts}}{{.}} {{else}}any host{{end}}{{end}}<td>{{.ScaleReason}}</tr>{{end}}</table>
 <h2>Nodes</h2><table><tr><th>Node<th>Address<th>Role<th>Status<th>Applied<th>Version</tr>
 {{range .Status.Nodes}}<tr><td>{{.ID}}<td>{{.Addr}}<td>{{.Role}}<td>{{.Status}}<td>{{.AppliedIndex}}<td>{{.Version}}</tr>{{end}}</table>
 </body></html>

@@ -30,7 +30,7 @@ func startShop(t *testing.T, role fsm.Role) *shopServer {
 	s := &shopServer{Shop: shoptest.New(t), caller: Identity{Name: "ci", Role: role, Projects: "shop"}}
 	prod := appspec.Spec{Name: "prod-web", Image: "prod", Project: "prod", Private: true}.WithDefaults()
 	s.Do(fsm.PutService{Spec: prod}, fsm.PutProject{Name: "shop", Isolated: true, Base: s.View().Projects[0].Index},
-		fsm.Grant{Person: fsm.User{Name: "ci", Role: role, Key: "k", Projects: "shop"}})
+		fsm.Grant{User: fsm.User{Name: "ci", Role: role, Key: "k", Projects: "shop"}})
 	n := &fakeNode{Store: s.Store, isLeader: true}
 	identify := WithIdentify(func(*http.Request) Identity { n.index = n.View().Applied; return s.caller })
 	s.Server = httptest.NewServer(newTestServer(n, identify).routes())

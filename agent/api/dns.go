@@ -89,7 +89,7 @@ func (s *Server) dnsLogin(w http.ResponseWriter, r *http.Request) {
 	case s.view().ClusterID == "":
 		err = fmt.Errorf("%w: run 'orchctl init', or 'orchctl join'", ErrNotMember)
 	default: // before the provider is contacted
-		err = s.backend.Upgrader.Understood(r.Context(), c)
+		err = s.backend.Upgrader.CheckSupported(r.Context(), c)
 	}
 	if err != nil {
 		writeError(w, err)

@@ -37,7 +37,7 @@ func (s *Server) drainNode(w http.ResponseWriter, r *http.Request) {
 	id := r.PathValue("id")
 	abandon := fsm.DrainNode{ID: id, AbandonData: true, By: s.callerName(r)}
 	if err == nil && body.AbandonData {
-		err = s.backend.Upgrader.Understood(r.Context(), abandon)
+		err = s.backend.Upgrader.CheckSupported(r.Context(), abandon)
 	}
 
 	// A leaving node is already being drained; it only needs permission to abandon data.

@@ -65,7 +65,7 @@ func (s *Server) dryRun(ctx context.Context, v *fsm.State, c fsm.PutService) err
 	if err := CheckServiceSize(c); err != nil {
 		return err
 	}
-	if err := s.backend.Upgrader.Understood(ctx, c); err != nil {
+	if err := s.backend.Upgrader.CheckSupported(ctx, c); err != nil {
 		return err
 	}
 	_, err := plan.Try(v, c)

@@ -256,7 +256,7 @@ func (s *Server) transfer(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) takeVote(w http.ResponseWriter, r *http.Request) {
-	reply(w, struct{}{}, s.backend.Quorum.TakeVote(r.Context(), r.PathValue("id")))
+	reply(w, struct{}{}, s.backend.Quorum.RemoveVoter(r.Context(), r.PathValue("id")))
 }
 
 func (s *Server) probe(w http.ResponseWriter, r *http.Request, ref RowRef) {

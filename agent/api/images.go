@@ -165,7 +165,7 @@ func (s *Server) listRegistries(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (s *Server) describeImage(w http.ResponseWriter, r *http.Request) {
-	details, err := s.backend.ImageSource.AboutImage(r.Context(), r.URL.Query().Get("key"))
+	details, err := s.backend.ImageSource.InspectImage(r.Context(), r.URL.Query().Get("key"))
 	reply(w, details, err)
 }
 
@@ -194,7 +194,7 @@ func (s *Server) listImages(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Get("sizes") != "1" || ctx.Err() != nil {
 			break
 		}
-		if details, err := s.backend.ImageSource.AboutImage(ctx, list[i].Key); err == nil {
+		if details, err := s.backend.ImageSource.InspectImage(ctx, list[i].Key); err == nil {
 			list[i].Size = details.Size
 		}
 	}
@@ -235,7 +235,8 @@ func (w *trackingWriter) Write(p []byte) (int, error) {
 func (s *Server) offerImage(w http.ResponseWriter, r *http.Request, o ImageOffer) {
 	err := s.checkOffer(r.Context(), o)
 	if err == nil {
-		err = s.backend.Upgrader.Understood(r.Context(), fsm.KeepImage{Key: o.Key, Name: o.Name, Project: o.Project})
+		err = s.backend.Upgrader.CheckSupported(r.Context(),
+			fsm.KeepImage{Key: o.Key, Name: o.Name, Project: o.Project})
 	}
 	if err == nil && o.Project != "" { // before the upload
 		s.backend.Proposer.CatchUp(r.Context())
@@ -278,7 +279,7 @@ func (s *Server) uploadLayer(w http.ResponseWriter, r *http.Request) {
 		zstd.WithDecoderMaxWindow(8<<20))
 	if err == nil {
 		defer z.Close()
-		err = s.backend.ImageReceiver.TakeLayer(r.Context(), q.Get("key"), q.Get("layer"), from, size, z)
+		err = s.backend.ImageReceiver.ReceiveLayer(r.Context(), q.Get("key"), q.Get("layer"), from, size, z)
 	}
 	reply(w, struct{}{}, err)
 }

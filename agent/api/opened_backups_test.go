@@ -42,7 +42,7 @@ func TestRefusedOpeningCreatesNothing(t *testing.T) {
 	wantResponse(t, s, postOpening, `{}`, "no backup repository")
 	wantResponse(t, withBackups(t, n, s), postOpening, `{}`, `"project":"staging-b"`)
 	user := fsm.User{Name: "pr", Role: fsm.RoleAdmin, Key: "kp", Projects: "previews:staging"}
-	if _, err := n.ProposeHere(t.Context(), fsm.Grant{Person: user}); err != nil {
+	if _, err := n.ProposeHere(t.Context(), fsm.Grant{User: user}); err != nil {
 		t.Fatal(err)
 	}
 	before := n.View()

@@ -29,7 +29,7 @@ func TestPreviewDataRoutes(t *testing.T) {
 	settings := fsm.ProjectSettings{Previews: fsm.PreviewSettings{Domain: "p.example", Data: true, Allow: []string{"192.0.2.0/24"}}}
 	commit(fsm.PutNode{Node: fsm.Node{ID: "n1", RaftAddr: "n1:1", APIAddr: "n1:2"}}, fsm.PutNode{Node: fsm.Node{ID: "n2", RaftAddr: "n2:1", APIAddr: "n2:2"}},
 		fsm.PutProject{Name: "staging", Isolated: true, Base: staging.Index, Settings: settings},
-		fsm.Grant{Person: fsm.User{Name: "pr", Role: fsm.RoleDeploy, Key: "kp", Projects: "previews:staging"}},
+		fsm.Grant{User: fsm.User{Name: "pr", Role: fsm.RoleDeploy, Key: "kp", Projects: "previews:staging"}},
 		fsm.PutPreview{Parent: "staging", Name: "a", Expires: 1 << 50}, fsm.DefineNames{Project: "staging-a", Volumes: []string{"db"}},
 		fsm.Place{Service: "staging-db", Number: 1, Node: "n2", Port: 8000})
 	source, _ := n.View().Volume("staging-db")

@@ -25,7 +25,7 @@ func (markingKeys) Unseal(s appspec.Spec) (appspec.Spec, error) {
 func TestPreviewRoutes(t *testing.T) {
 	n := startTwoProjects(t)
 	for _, c := range []fsm.Command{fsm.PutProject{Name: "staging-x", Isolated: true},
-		fsm.Grant{Person: fsm.User{Name: "pr", Role: fsm.RoleDeploy, Key: "kp", Projects: "previews:staging"}}} {
+		fsm.Grant{User: fsm.User{Name: "pr", Role: fsm.RoleDeploy, Key: "kp", Projects: "previews:staging"}}} {
 		if _, err := n.ProposeHere(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}

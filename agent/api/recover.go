@@ -12,7 +12,7 @@ type Recovery struct {
 	Node      string      `json:"node"`   // the queried node
 	Leader    string      `json:"leader"` // empty if there is no leader, as expected for a recovery
 	Epoch     uint64      `json:"epoch"`  // increases with each recovery; 0 before the first
-	Holds     LogPosition `json:"holds"`
+	Position  LogPosition `json:"holds"`
 	Members   []Survivor  `json:"members"` // the other current, former and prospective voters
 	Services  int         `json:"services"`
 	Rows      int         `json:"rows"`
@@ -37,12 +37,12 @@ func (p LogPosition) Less(o LogPosition) bool {
 
 // Survivor describes another member. It has survived if it responds.
 type Survivor struct {
-	ID      string      `json:"id"`
-	Addr    string      `json:"addr"` // Raft address
-	Voter   bool        `json:"voter"`
-	Answers bool        `json:"answers"`
-	Holds   LogPosition `json:"holds"`
-	Leader  string      `json:"leader,omitempty"` // its leader; if set, there may be a quorum that this node cannot reach
+	ID        string      `json:"id"`
+	Addr      string      `json:"addr"` // Raft address
+	Voter     bool        `json:"voter"`
+	Reachable bool        `json:"answers"`
+	Position  LogPosition `json:"holds"`
+	Leader    string      `json:"leader,omitempty"` // its leader; if set, there may be a quorum that this node cannot reach
 }
 
 // RecoverRequest forms a cluster from the survivors. It carries the log position that the user saw,

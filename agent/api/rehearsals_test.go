@@ -97,7 +97,7 @@ func TestRehearsedServiceMayDependOnOneThatIsNew(t *testing.T) {
 func TestRehearsalNeedsAScopeWithTheProject(t *testing.T) {
 	n := startTwoProjects(t)
 	user := fsm.User{Name: "pr", Role: fsm.RoleDeploy, Key: "kp", Projects: "previews:staging"}
-	if _, err := n.ProposeHere(t.Context(), fsm.Grant{Person: user}); err != nil {
+	if _, err := n.ProposeHere(t.Context(), fsm.Grant{User: user}); err != nil {
 		t.Fatal(err)
 	}
 	owner := rehearsalServer(n, Identity{Name: "ci", Role: fsm.RoleDeploy, Projects: "staging"})

@@ -71,7 +71,7 @@ func (s *Server) readSpec(w http.ResponseWriter, r *http.Request) (appspec.Spec,
 func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 	spec, err := s.readSpec(w, r)
 	if err == nil {
-		err = cmp.Or(s.backend.Upgrader.Understood(r.Context(), fsm.PutService{Spec: spec}),
+		err = cmp.Or(s.backend.Upgrader.CheckSupported(r.Context(), fsm.PutService{Spec: spec}),
 			s.view().CheckNoDataRollback(spec.Project))
 	}
 

@@ -76,7 +76,7 @@ func (s *Server) checkHasImage(ctx context.Context, o ImageOffer) error {
 	if s.scope == nil || !s.scope.access().HidesImage(o.Key) {
 		return nil
 	}
-	details, err := s.backend.ImageSource.AboutImage(ctx, o.Key)
+	details, err := s.backend.ImageSource.InspectImage(ctx, o.Key)
 	if err == nil && !slices.Equal(details.Layers, o.Layers) {
 		return fmt.Errorf("%w: the layers of image %s do not match its key: push it with 'orchctl push'", ErrForbidden, o.Name)
 	}

@@ -13,7 +13,7 @@ import (
 func TestNoRouteShowsTheParentToAUserOfItsPreviews(t *testing.T) {
 	user := Identity{Name: "reviewer", Role: fsm.RoleAdmin, Projects: appspec.PreviewsPrefix + "prod"}
 	n := startTwoProjects(t)
-	grant := fsm.Grant{Person: fsm.User{Name: user.Name, Role: user.Role, Key: "kr", Projects: user.Projects}}
+	grant := fsm.Grant{User: fsm.User{Name: user.Name, Role: user.Role, Key: "kr", Projects: user.Projects}}
 	if _, err := n.ProposeHere(t.Context(), grant); err != nil {
 		t.Fatal(err)
 	}

@@ -32,8 +32,8 @@ func startTwoProjects(t *testing.T) *fakeNode {
 				Volumes: map[string]string{"db": name}}}
 		commands = append(commands, fsm.PutProject{Name: project, Isolated: true}, fsm.PutService{Spec: spec.WithDefaults(), Fingerprint: "1:" + project})
 	}
-	commands = append(commands, fsm.Grant{Person: fsm.User{Name: "ci", Role: fsm.RoleAdmin, Key: "k", Projects: "staging"}},
-		fsm.Grant{Person: fsm.User{Name: "dan", Role: fsm.RoleDeploy, Key: "kd"}})
+	commands = append(commands, fsm.Grant{User: fsm.User{Name: "ci", Role: fsm.RoleAdmin, Key: "k", Projects: "staging"}},
+		fsm.Grant{User: fsm.User{Name: "dan", Role: fsm.RoleDeploy, Key: "kd"}})
 	for _, c := range commands {
 		if _, err := n.ProposeHere(t.Context(), c); err != nil {
 			t.Fatal(err)
@@ -134,7 +134,7 @@ func TestLeaderChecksTheScopeOfForwardedCommands(t *testing.T) {
 		{fsm.BeginDataRollback{Project: "prod", To: 1, By: "ci"}, false},
 		{fsm.KeepImage{Name: "app", By: "ci"}, false},
 		{fsm.PutProject{Name: "staging", By: "ci"}, false},
-		{fsm.Grant{Person: fsm.User{Name: "eve", By: "ci"}}, false},
+		{fsm.Grant{User: fsm.User{Name: "eve", By: "ci"}}, false},
 		{fsm.RemoveProject{Name: "prod", By: "dan"}, true},
 		{fsm.RemoveProject{Name: "staging", By: "dan"}, false}, // it would revoke ci
 	} {
@@ -239,7 +239,7 @@ func TestOpenRequestLosesAProjectWithItsUser(t *testing.T) {
 	n := startTwoProjects(t)
 	server := newTestServer(n).scopedTo(stagingAdmin)
 	before := len(server.view().Services)
-	if _, err := n.ProposeHere(t.Context(), fsm.Grant{Person: fsm.User{Name: "ci", Role: fsm.RoleAdmin, Key: "k2", Projects: "prod"}}); err != nil {
+	if _, err := n.ProposeHere(t.Context(), fsm.Grant{User: fsm.User{Name: "ci", Role: fsm.RoleAdmin, Key: "k2", Projects: "prod"}}); err != nil {
 		t.Fatal(err)
 	}
 	if after := len(server.view().Services); before != 1 || after != 0 || server.scope.access().CheckProject("staging") == nil {

@@ -109,8 +109,8 @@ type ServiceStatus struct {
 	Name string `json:"name"`
 	// Hosts are the host names that it serves; absent if it serves any host.
 	Hosts []string `json:"hosts,omitempty"`
-	// Inside is set if the service is reachable only by service discovery or on its public port.
-	Inside           bool   `json:"inside,omitempty"`
+	// Private is set if the service is reachable only by service discovery or on its public port.
+	Private          bool   `json:"inside,omitempty"`
 	Desired          int    `json:"desired"`
 	Healthy          int    `json:"healthy"`
 	Min              int    `json:"min"`
@@ -352,7 +352,7 @@ func Services(v *fsm.State, now int64) []ServiceStatus {
 		serving := len(rotation)
 		healthy := len(slices.DeleteFunc(rotation, v.Degraded))
 		out = append(out, ServiceStatus{
-			Name: s.Name, Hosts: s.Spec.Hosts, Inside: !s.Spec.Public(), Desired: s.Decision.Desired, Healthy: healthy, Degraded: serving - healthy, Min: s.Spec.Scale.Min, Max: s.Spec.Scale.Max,
+			Name: s.Name, Hosts: s.Spec.Hosts, Private: !s.Spec.Public(), Desired: s.Decision.Desired, Healthy: healthy, Degraded: serving - healthy, Min: s.Spec.Scale.Min, Max: s.Spec.Scale.Max,
 			Turn: s.Turn, RequestsInWindow: s.Requests(now, window), ScaleReason: s.Decision.Reason, Rollout: rolloutOf(s),
 			Ports: v.PublishedPorts(s), Project: s.Spec.Project, Preview: v.IsPreview(s.Spec.Project), Image: s.Spec.Image, Created: TimeOf(s.Added),
 			Ready: len(slices.DeleteFunc(ready, v.Degraded)), Routes: s.Spec.Routes, ContainerPort: knownPort(s.Spec),

@@ -168,7 +168,7 @@ func (a *Admitter) NewJoinToken(ctx context.Context, req api.TokenRequest, by st
 	return a.JoinToken(ctx)
 }
 
-// MayTry applies the per-address rate limit to a join. The caller reports the result to ended.
-func (a *Admitter) MayTry(from string) (ended func(error), err error) {
+// BeginAttempt applies the per-address rate limit to a join. The caller reports the result to ended.
+func (a *Admitter) BeginAttempt(from string) (ended func(error), err error) {
 	return a.rejections.BeginJoin(from)
 }

@@ -21,7 +21,7 @@ func (q *Quorum) removeVoterViaLeader(ctx context.Context, id string) error {
 		return err
 	}
 	if leader, _ := q.views.Raft.Leader(); leader == q.views.Self {
-		return q.TakeVote(ctx, id)
+		return q.RemoveVoter(ctx, id)
 	}
 	c, err := q.peers.LeaderClient()
 	if err != nil {
@@ -30,9 +30,9 @@ func (q *Quorum) removeVoterViaLeader(ctx context.Context, id string) error {
 	return api.ClassifyForwardError(c.RemoveVoter(ctx, id))
 }
 
-// TakeVote removes a voter from the Raft configuration. The leader checks the quorum again,
+// RemoveVoter removes a voter from the Raft configuration. The leader checks the quorum again,
 // whatever the caller has checked: without one, the new configuration would never commit.
-func (q *Quorum) TakeVote(ctx context.Context, id string) error {
+func (q *Quorum) RemoveVoter(ctx context.Context, id string) error {
 	if leader, _ := q.views.Raft.Leader(); leader != q.views.Self || id == leader {
 		return fmt.Errorf("%w: node %s cannot remove voter %s; a different leader has to do that", api.ErrNoLeader, q.views.Self, id)
 	}

@@ -200,8 +200,8 @@ func (g *Gossip) Hears(node string) bool {
 	})
 }
 
-// Kick implements control.Members.
-func (g *Gossip) Kick() <-chan struct{} {
+// Changed implements control.Members.
+func (g *Gossip) Changed() <-chan struct{} {
 	if list := g.list.Load(); list != nil {
 		return list.Changed()
 	}

@@ -39,13 +39,13 @@ func (k *Keyring) Grant(ctx context.Context, g api.GrantRequest, by string) (api
 	ttl := time.Duration(g.TTLMS) * time.Millisecond // the API has checked the range
 	until := time.Now().Add(ttl)
 	user := fsm.User{Name: g.Name, Role: g.Role, Key: key, Until: until.UnixMilli(), By: by, Projects: g.Projects}
-	if _, err := k.proposer.Propose(ctx, fsm.Grant{Person: user}); err != nil {
+	if _, err := k.proposer.Propose(ctx, fsm.Grant{User: user}); err != nil {
 		return api.Granted{}, err
 	}
 
 	k.proposer.waitForAllNodes(ctx, func(v *fsm.State) bool { x, ok := v.Trust.User(user.Name); return ok && x.Key == key })
 	v := k.views.View()
-	cert, err := k.auth.Sign(v, pki.Identity{Cluster: k.identity.ClusterID(), Person: g.Name}, public, ttl)
+	cert, err := k.auth.Sign(v, pki.Identity{Cluster: k.identity.ClusterID(), User: g.Name}, public, ttl)
 	if err != nil {
 		return api.Granted{}, err
 	}

@@ -23,9 +23,9 @@ type Proposer struct {
 	log   *slog.Logger
 }
 
-// Understood rejects a command that needs a higher level than the cluster has, because a node of an
+// CheckSupported rejects a command that needs a higher level than the cluster has, because a node of an
 // older release could not apply it. It catches up with the leader before it rejects one.
-func (p *Proposer) Understood(ctx context.Context, c fsm.Command) error {
+func (p *Proposer) CheckSupported(ctx context.Context, c fsm.Command) error {
 	level, key := fsm.RequiredLevel(c)
 	if level <= p.views.Committed().AtLevel() {
 		return nil
@@ -66,7 +66,7 @@ func (p *Proposer) ProposeHere(ctx context.Context, c fsm.Command) (any, error) 
 // prepare drops the code of a command if the cluster's level has no codes, and checks the rest.
 func (p *Proposer) prepare(ctx context.Context, c fsm.Command) (fsm.Command, error) {
 	c = fsm.ForLevel(c, p.views.Committed().AtLevel())
-	return c, p.Understood(ctx, c)
+	return c, p.CheckSupported(ctx, c)
 }
 
 func (p *Proposer) commit(ctx context.Context, c fsm.Command) (any, error) {

@@ -106,7 +106,7 @@ func (q *testQuorum) checkVoterKept(id, reason string) {
 	q.t.Helper()
 	ctx, cancel := context.WithTimeout(q.t.Context(), testTimeout)
 	defer cancel()
-	err := q.nodes[0].TakeVote(ctx, id)
+	err := q.nodes[0].RemoveVoter(ctx, id)
 	if !errors.Is(err, api.ErrBadRequest) || !strings.Contains(err.Error(), reason) || !strings.Contains(err.Error(), "start or repair") {
 		q.t.Errorf("%v, want %q", err, reason)
 	}
@@ -132,7 +132,7 @@ func TestVoterNeededForQuorumIsKept(t *testing.T) {
 		at *stoppedMember
 		id string
 	}{{three, "n2"}, {one, "n1"}} {
-		if err := c.at.TakeVote(t.Context(), c.id); !errors.Is(err, api.ErrNoLeader) {
+		if err := c.at.RemoveVoter(t.Context(), c.id); !errors.Is(err, api.ErrNoLeader) {
 			t.Errorf("%s removed voter %s: %v", c.at.Member.cfg.NodeID, c.id, err)
 		}
 	}
@@ -141,10 +141,10 @@ func TestVoterNeededForQuorumIsKept(t *testing.T) {
 	q.checkVoterKept("n3", "n2 has no contact with the leader")
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	if err := one.TakeVote(ctx, "n2"); err != nil { // the quorum does not need n2
+	if err := one.RemoveVoter(ctx, "n2"); err != nil { // the quorum does not need n2
 		t.Fatal(err)
 	}
-	if err := one.TakeVote(ctx, "n3"); err != nil {
+	if err := one.RemoveVoter(ctx, "n3"); err != nil {
 		t.Fatal(err)
 	}
 	if members, err := one.Raft.Members(); err != nil || len(members) != 1 || one.Raft.Barrier(ctx) != nil {

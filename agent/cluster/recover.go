@@ -44,7 +44,7 @@ func (r *Recoverer) Recovery(ctx context.Context) (api.Recovery, error) {
 		Members: []api.Survivor{},
 	}
 	plan.Leader, _ = r.views.Raft.Leader()
-	plan.Holds = r.logPosition()
+	plan.Position = r.logPosition()
 
 	members, err := r.views.Raft.Members()
 	if err != nil {
@@ -101,8 +101,8 @@ func (r *Recoverer) querySurvivors(ctx context.Context, members []api.Survivor) 
 				mu.Unlock()
 			}
 
-			m.Answers, m.Leader = err == nil && report.Node == m.ID, report.Leader
-			m.Holds = api.LogPosition{Term: report.LastTerm, Index: report.LastIndex, Applied: report.AppliedIndex}
+			m.Reachable, m.Leader = err == nil && report.Node == m.ID, report.Leader
+			m.Position = api.LogPosition{Term: report.LastTerm, Index: report.LastIndex, Applied: report.AppliedIndex}
 		})
 	}
 	wg.Wait()
@@ -126,20 +126,20 @@ func recoveryObstacle(plan api.Recovery, fenced, isVoter bool) string {
 		voters, responding = 1, 1
 	}
 
-	best := plan.Holds
+	best := plan.Position
 	bestNode, follower := plan.Node, api.Survivor{}
 	for _, m := range plan.Members {
 		if m.Voter {
 			voters++
-			if m.Answers {
+			if m.Reachable {
 				responding++
 			}
 		}
 
-		if m.Answers && best.Less(m.Holds) {
-			best, bestNode = m.Holds, m.ID
+		if m.Reachable && best.Less(m.Position) {
+			best, bestNode = m.Position, m.ID
 		}
-		if m.Answers && m.Leader != "" && m.Leader != plan.Node { // a member that still follows this node has only not noticed the failure
+		if m.Reachable && m.Leader != "" && m.Leader != plan.Node { // a member that still follows this node has only not noticed the failure
 			follower = m
 		}
 	}
@@ -180,9 +180,10 @@ func (r *Recoverer) Recover(ctx context.Context, req api.RecoverRequest, by stri
 		return plan, fmt.Errorf("nothing was recovered: %w", context.Cause(ctx))
 	case plan.Refused != "":
 		return plan, fmt.Errorf("%w: %s", api.ErrBadRequest, plan.Refused)
-	case req.ClusterID != plan.ClusterID || req.Term != plan.Holds.Term || req.Index != plan.Holds.Index:
+	case req.ClusterID != plan.ClusterID || req.Term != plan.Position.Term || req.Index != plan.Position.Index:
 		return plan, fmt.Errorf("%w: cluster %s, term %d, index %d does not match this node (cluster %s, term %d, index %d): run 'orchctl recover' again",
-			api.ErrBadRequest, req.ClusterID, req.Term, req.Index, plan.ClusterID, plan.Holds.Term, plan.Holds.Index)
+			api.ErrBadRequest, req.ClusterID, req.Term, req.Index, plan.ClusterID,
+			plan.Position.Term, plan.Position.Index)
 	}
 
 	ctx, cancel := r.detachContext(ctx)
@@ -194,7 +195,7 @@ func (r *Recoverer) Recover(ctx context.Context, req api.RecoverRequest, by stri
 		return plan, fmt.Errorf("%w; %s", err, advice)
 	}
 
-	r.log.Warn("recovering the cluster from this node alone", "cluster", plan.ClusterID, "term", plan.Holds.Term, "index", plan.Holds.Index,
+	r.log.Warn("recovering the cluster from this node alone", "cluster", plan.ClusterID, "term", plan.Position.Term, "index", plan.Position.Index,
 		"epoch", plan.Epoch)
 
 	recovered := false
@@ -229,14 +230,14 @@ func (r *Recoverer) recordRecovery(ctx context.Context, plan api.Recovery, by st
 
 	var lost []string
 	for _, m := range plan.Members {
-		if !m.Answers {
+		if !m.Reachable {
 			lost = append(lost, m.ID)
 			err = errors.Join(err, r.markLeft(ctx, m.ID))
 		}
 	}
 
 	reason := fmt.Sprintf("recovered on %s from term %d, index %d; excluded: %s",
-		plan.Node, plan.Holds.Term, plan.Holds.Index, strings.Join(lost, ", "))
+		plan.Node, plan.Position.Term, plan.Position.Index, strings.Join(lost, ", "))
 	err = errors.Join(err, r.proposer.proposeOnceLeader(ctx, fsm.Note{
 		ID: fmt.Sprintf("recover-%d", plan.Epoch), What: "cluster-recovered", Node: plan.Node, Reason: reason, By: by,
 	}))
@@ -326,7 +327,7 @@ func (r *Recoverer) makeSurvivorsFollow(ctx context.Context, plan api.Recovery) 
 	for i := range plan.Members {
 		m := &plan.Members[i]
 		wg.Go(func() {
-			m.Answers = m.Answers && r.requestFollow(ctx, m.ID, api.FollowRequest{ClusterID: plan.ClusterID, Node: plan.Node, Epoch: plan.Epoch})
+			m.Reachable = m.Reachable && r.requestFollow(ctx, m.ID, api.FollowRequest{ClusterID: plan.ClusterID, Node: plan.Node, Epoch: plan.Epoch})
 		})
 	}
 	wg.Wait()

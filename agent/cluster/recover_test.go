@@ -22,34 +22,34 @@ func TestRecoveryObstacles(t *testing.T) {
 	at := func(term, index uint64) api.LogPosition { return api.LogPosition{Term: term, Index: index} }
 	lost := func(id string) api.Survivor { return api.Survivor{ID: id, Voter: true} }
 	alive := func(id string, h api.LogPosition) api.Survivor {
-		return api.Survivor{ID: id, Voter: true, Answers: true, Holds: h}
+		return api.Survivor{ID: id, Voter: true, Reachable: true, Position: h}
 	}
 	for name, c := range map[string]struct {
 		p    api.Recovery
 		want string // empty if the recovery is allowed
 	}{
-		"the only one of three":               {api.Recovery{Holds: at(2, 9), Members: []api.Survivor{lost("n2"), lost("n3")}}, ""},
+		"the only one of three":               {api.Recovery{Position: at(2, 9), Members: []api.Survivor{lost("n2"), lost("n3")}}, ""},
 		"a leader":                            {api.Recovery{Leader: "n2", Members: []api.Survivor{lost("n2"), lost("n3")}}, "node n2 is the leader"},
-		"two of three":                        {api.Recovery{Holds: at(2, 9), Members: []api.Survivor{alive("n2", at(1, 1)), lost("n3")}}, "2 of 3 voters respond"},
-		"two of four are no majority":         {api.Recovery{Holds: at(2, 9), Members: []api.Survivor{alive("n2", at(2, 8)), lost("n3"), lost("n4")}}, ""},
-		"another holds a later index":         {api.Recovery{Node: "n1", Holds: at(2, 9), Members: []api.Survivor{alive("n2", at(2, 10)), lost("n3"), lost("n4")}}, "node n2 has a newer log (term 2, index 10)"},
-		"another holds a later term":          {api.Recovery{Node: "n1", Holds: at(2, 9), Members: []api.Survivor{alive("n2", at(3, 4)), lost("n3"), lost("n4")}}, "node n2 has a newer log"},
-		"one that is lost has a newer log":    {api.Recovery{Holds: at(2, 9), Members: []api.Survivor{{ID: "n2", Voter: true, Holds: at(9, 99)}, lost("n3")}}, ""},
-		"a non-voter has a newer log":         {api.Recovery{Node: "n1", Holds: at(2, 9), Members: []api.Survivor{{ID: "n2", Answers: true, Holds: at(2, 10)}, lost("n3")}}, "node n2 has a newer log"},
-		"a non-voter makes no majority":       {api.Recovery{Holds: at(2, 9), Members: []api.Survivor{{ID: "n2", Answers: true, Holds: at(2, 9)}, lost("n3")}}, ""},
-		"another one has a leader":            {api.Recovery{Node: "n1", Holds: at(2, 9), Members: []api.Survivor{{ID: "n2", Answers: true, Holds: at(2, 9), Leader: "n4"}, lost("n3"), lost("n4")}}, "node n2 follows the leader n4"},
-		"another one still follows this node": {api.Recovery{Node: "n1", Holds: at(2, 9), Members: []api.Survivor{{ID: "n2", Answers: true, Holds: at(2, 9), Leader: "n1"}, lost("n3"), lost("n4")}}, ""},
-		"alone in its cluster":                {api.Recovery{Holds: at(2, 9)}, "1 of 1 voters respond"},
+		"two of three":                        {api.Recovery{Position: at(2, 9), Members: []api.Survivor{alive("n2", at(1, 1)), lost("n3")}}, "2 of 3 voters respond"},
+		"two of four are no majority":         {api.Recovery{Position: at(2, 9), Members: []api.Survivor{alive("n2", at(2, 8)), lost("n3"), lost("n4")}}, ""},
+		"another holds a later index":         {api.Recovery{Node: "n1", Position: at(2, 9), Members: []api.Survivor{alive("n2", at(2, 10)), lost("n3"), lost("n4")}}, "node n2 has a newer log (term 2, index 10)"},
+		"another holds a later term":          {api.Recovery{Node: "n1", Position: at(2, 9), Members: []api.Survivor{alive("n2", at(3, 4)), lost("n3"), lost("n4")}}, "node n2 has a newer log"},
+		"one that is lost has a newer log":    {api.Recovery{Position: at(2, 9), Members: []api.Survivor{{ID: "n2", Voter: true, Position: at(9, 99)}, lost("n3")}}, ""},
+		"a non-voter has a newer log":         {api.Recovery{Node: "n1", Position: at(2, 9), Members: []api.Survivor{{ID: "n2", Reachable: true, Position: at(2, 10)}, lost("n3")}}, "node n2 has a newer log"},
+		"a non-voter makes no majority":       {api.Recovery{Position: at(2, 9), Members: []api.Survivor{{ID: "n2", Reachable: true, Position: at(2, 9)}, lost("n3")}}, ""},
+		"another one has a leader":            {api.Recovery{Node: "n1", Position: at(2, 9), Members: []api.Survivor{{ID: "n2", Reachable: true, Position: at(2, 9), Leader: "n4"}, lost("n3"), lost("n4")}}, "node n2 follows the leader n4"},
+		"another one still follows this node": {api.Recovery{Node: "n1", Position: at(2, 9), Members: []api.Survivor{{ID: "n2", Reachable: true, Position: at(2, 9), Leader: "n1"}, lost("n3"), lost("n4")}}, ""},
+		"alone in its cluster":                {api.Recovery{Position: at(2, 9)}, "1 of 1 voters respond"},
 	} {
 		if got := recoveryObstacle(c.p, false, true); !strings.Contains(got, c.want) || (c.want == "") != (got == "") {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}
-	p := api.Recovery{Node: "n1", Holds: at(2, 9), Members: []api.Survivor{lost("n2"), lost("n3")}}
+	p := api.Recovery{Node: "n1", Position: at(2, 9), Members: []api.Survivor{lost("n2"), lost("n3")}}
 	if got := recoveryObstacle(p, true, true); !strings.Contains(got, "the disk of node n1 is not writable") {
 		t.Errorf("its disk is full: %q", got)
 	}
-	p = api.Recovery{Node: "n1", Holds: at(2, 9), Members: []api.Survivor{alive("n2", at(2, 9)), lost("n3")}}
+	p = api.Recovery{Node: "n1", Position: at(2, 9), Members: []api.Survivor{alive("n2", at(2, 9)), lost("n3")}}
 	if got := recoveryObstacle(p, false, false); got != "" {
 		t.Errorf("one of two voters responds, and this node is not a voter: %q", got)
 	}
@@ -112,7 +112,7 @@ func (m *stoppedMember) recoverRequest(t *testing.T) api.RecoverRequest {
 	if p.Refused != "" {
 		return api.RecoverRequest{}
 	}
-	return api.RecoverRequest{ClusterID: p.ClusterID, Term: p.Holds.Term, Index: p.Holds.Index}
+	return api.RecoverRequest{ClusterID: p.ClusterID, Term: p.Position.Term, Index: p.Position.Index}
 }
 
 // checkEpoch checks the node's epoch in memory and on disk.

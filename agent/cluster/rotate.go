@@ -19,14 +19,14 @@ import (
 // rotation is in progress.
 func (k *Keyring) RotationProgress(ctx context.Context) control.Keys {
 	v := k.views.Store.View()
-	progress := control.Keys{Now: k.clock.Now(), Followed: map[string]uint64{}, Fresh: k.NewGossipKey}
+	progress := control.Keys{Now: k.clock.Now(), TrustIndexes: map[string]uint64{}, NewKey: k.NewGossipKey}
 	if len(v.Trust.Authorities) < 2 && len(v.Trust.Gossip) < 2 {
 		return progress
 	}
 	ctx, cancel := k.peers.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	for id, r := range k.peers.FetchReports(ctx, v) {
-		progress.Followed[id] = r.TrustIndex
+		progress.TrustIndexes[id] = r.TrustIndex
 	}
 	return progress
 }
@@ -71,7 +71,7 @@ func (k *Keyring) reissueCertificate(ctx context.Context, name string, key crypt
 	}
 
 	v := k.views.Committed()
-	peer := pki.Identity{Cluster: k.identity.ClusterID(), Person: name}
+	peer := pki.Identity{Cluster: k.identity.ClusterID(), User: name}
 	if peer.Key, err = pki.KeyDigest(key); err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", api.ErrBadRequest, err)
 	}
@@ -102,7 +102,7 @@ func (k *Keyring) waitForKeyRollout(ctx context.Context, index uint64) {
 	defer cancel()
 	for {
 		behind := false
-		for _, synced := range k.RotationProgress(ctx).Followed {
+		for _, synced := range k.RotationProgress(ctx).TrustIndexes {
 			behind = behind || synced < index
 		}
 		if !behind {
@@ -145,7 +145,7 @@ func (k *Keyring) Trust(ctx context.Context) (api.Trust, error) {
 	out := api.Trust{
 		Node:  api.CertInfo{Node: k.self, CA: c.Issuer(), Until: c.Cert.NotAfter, Renew: k.auth.RenewAt(c.Cert)},
 		Token: api.TokenInfo{Expires: at(t.Token.Expires), Uses: t.Token.Uses}, Authorities: []api.AuthorityInfo{},
-		Gossip: []api.KeyInfo{}, People: []api.UserInfo{}, Revoked: []api.RevokedInfo{},
+		Gossip: []api.KeyInfo{}, Users: []api.UserInfo{}, Revoked: []api.RevokedInfo{},
 	}
 
 	cas, err := auth.Authorities(k.views.View())
@@ -163,8 +163,8 @@ func (k *Keyring) Trust(ctx context.Context) (api.Trust, error) {
 		out.Gossip = append(out.Gossip, api.KeyInfo{ID: g.ID, Since: at(g.Since)})
 	}
 
-	for _, p := range t.People {
-		out.People = append(out.People, api.UserInfo{Name: p.Name, Role: p.Role, Until: at(p.Until), By: p.By, Projects: p.Projects})
+	for _, p := range t.Users {
+		out.Users = append(out.Users, api.UserInfo{Name: p.Name, Role: p.Role, Until: at(p.Until), By: p.By, Projects: p.Projects})
 	}
 
 	for _, r := range t.Revoked {

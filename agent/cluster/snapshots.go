@@ -44,7 +44,7 @@ func (s *Snapshots) Archive(ctx context.Context, stale bool) ([]byte, error) {
 // scheduleSource adapts this node to the snapshot schedule.
 type scheduleSource struct{ *Snapshots }
 
-func (s scheduleSource) Leads() bool { return s.Views.IsLeader() }
+func (s scheduleSource) IsLeader() bool { return s.Views.IsLeader() }
 
 func (s scheduleSource) View(ctx context.Context) (*fsm.State, error) {
 	if err := s.Peers.WaitCaughtUp(ctx); err != nil {

@@ -53,7 +53,7 @@ func TestNewLeaderBacksUpOnlyAppliedState(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := scheduleSource{&Snapshots{Views: n.Views, Peers: n.Peers}}
-	testutil.WaitFor(t, "the node is the leader", s.Leads)
+	testutil.WaitFor(t, "the node is the leader", s.IsLeader)
 	if err := n.Views.Raft.Barrier(ctx); err != nil {
 		t.Fatal(err)
 	}

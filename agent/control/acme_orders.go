@@ -91,7 +91,7 @@ func (o *acmeOrders) runOrder(ctx context.Context, name string) {
 
 	pair, wait, err := o.cfg.Issuer.Issue(orderCtx, v.ACME, name, func(ctx context.Context, token, keyAuth string) error {
 		challenge := begin
-		challenge.Token, challenge.Answer = token, keyAuth
+		challenge.Token, challenge.KeyAuthorization = token, keyAuth
 		if !o.commit(ctx, challenge, "serve the ACME challenge on port 80") {
 			return context.Cause(ctx)
 		}

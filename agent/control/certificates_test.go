@@ -179,7 +179,7 @@ func TestCertificatePlanOrdersOnlyWhatIsDue(t *testing.T) {
 		}
 		for _, name := range orders {
 			c, _ := w.s.Certificate(name)
-			if p := c.ACMEPair(); c.Own && w.now < c.Pair.ExpiringAt() || c.RetryAt > w.now || name[0] == '*' && p.Until == 0 ||
+			if p := c.ACMEPair(); c.Uploaded && w.now < c.Pair.ExpiringAt() || c.RetryAt > w.now || name[0] == '*' && p.Until == 0 ||
 				c.RetryAt != fsm.RetryNow && p.Until-w.now > (p.Until-p.From)/3+1 {
 				t.Fatalf("%s is ordered at %d: %+v", name, w.now, c)
 			}
@@ -190,7 +190,7 @@ func TestCertificatePlanOrdersOnlyWhatIsDue(t *testing.T) {
 			_ = w.apply(fsm.EndOrder{Name: name, Pair: fsm.KeyPair{Chain: []byte("newer"), Key: "k", From: w.now, Until: w.now + 1e6}})
 		}
 		for _, a := range removals {
-			if c, _ := w.s.Certificate(a.Command.(fsm.RemoveCertificate).Names...); c.Own || c.Asked || c.Pair.Until > w.now {
+			if c, _ := w.s.Certificate(a.Command.(fsm.RemoveCertificate).Names...); c.Uploaded || c.Requested || c.Pair.Until > w.now {
 				t.Fatalf("plan removes %+v, which must be kept", c)
 			}
 			if err := w.apply(a.Command); err != nil {

@@ -38,8 +38,8 @@ type Member struct {
 // Members provides gossip membership, which is only a hint about which nodes are alive.
 type Members interface {
 	Members() []Member
-	// Kick returns a channel that receives a value when membership changes. It may be nil.
-	Kick() <-chan struct{}
+	// Changed returns a channel that receives a value when membership changes. It may be nil.
+	Changed() <-chan struct{}
 }
 
 // Load is the number of requests that a node has in flight to a row.

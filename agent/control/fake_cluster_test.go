@@ -126,7 +126,7 @@ func (c *fakeCluster) Barrier(ctx context.Context) error {
 
 func (c *fakeCluster) View() *fsm.State                     { return c.store.View() }
 func (c *fakeCluster) Subscribe() (<-chan struct{}, func()) { return c.store.Subscribe() }
-func (c *fakeCluster) Kick() <-chan struct{}                { return nil }
+func (c *fakeCluster) Changed() <-chan struct{}             { return nil }
 
 // Members implements Members.
 func (c *fakeCluster) Members() []Member {

@@ -31,9 +31,9 @@ const (
 
 // ExecResult is the result of a command that ran in a container.
 type ExecResult struct {
-	Code   int
-	Output string // the tail of its output
-	Late   bool   // it timed out and was killed
+	Code     int
+	Output   string // the tail of its output
+	TimedOut bool   // it timed out and was killed
 }
 
 // checkHealth runs the health check of a row's build once. It returns nil if the row is healthy and
@@ -89,7 +89,7 @@ func (c *Control) runHealthCommand(ctx context.Context, row fsm.Container, own a
 		return err
 	case err != nil:
 		return fmt.Errorf("%w: %w", errProbeUnavailable, err)
-	case !result.Late && (result.Code == exitNotExecutable || result.Code == exitNotFound) && own.Health.IgnoreAfter != 0:
+	case !result.TimedOut && (result.Code == exitNotExecutable || result.Code == exitNotFound) && own.Health.IgnoreAfter != 0:
 		return ErrNoHealthCommand
 	}
 	return unlessCanceled(ctx, result.failure(name, timeout))
@@ -108,7 +108,7 @@ func unlessCanceled(ctx context.Context, result error) error {
 func (result ExecResult) failure(name string, timeout time.Duration) error {
 	reason := ""
 	switch {
-	case result.Late:
+	case result.TimedOut:
 		reason = name + " timed out after " + timeout.String()
 	case result.Code != 0:
 		reason = fmt.Sprintf("%s exited with code %d", name, result.Code)
@@ -120,7 +120,7 @@ func (result ExecResult) failure(name string, timeout time.Duration) error {
 	}
 
 	return &probe.Unhealthy{Reason: reason, Code: health.CauseOfExit(result.Code, result.Output),
-		Silent: result.Late, Responded: !result.Late}
+		Silent: result.TimedOut, Responded: !result.TimedOut}
 }
 
 // lastLines joins as many whole lines from the end of a command's output as fit into a reason.

@@ -66,7 +66,9 @@ func TestHealthCommandRunsOnOwningNode(t *testing.T) {
 // A timeout may only mean that the container is busy.
 func TestHealthCommandTimeoutCountsAsUnresponsive(t *testing.T) {
 	withHealthCheck(t, appspec.Health{Command: []string{"ready"}}, func(c *fakeCluster) {
-		timedOut := func(row fsm.Container) (ExecResult, error) { return ExecResult{Code: 137, Late: row.Node == "b"}, nil }
+		timedOut := func(row fsm.Container) (ExecResult, error) {
+			return ExecResult{Code: 137, TimedOut: row.Node == "b"}, nil
+		}
 		setHealthCommand(c, func(row fsm.Container) (result ExecResult, err error) {
 			if row.Node == "b" {
 				return timedOut(row)
@@ -91,7 +93,7 @@ func TestCanceledCheckIsNoFailure(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := newFakeCluster(t, "a")
 			c.mustPropose(fsm.PutService{Spec: specWithImage("db:1", change)})
-			setHealthCommand(c, func(fsm.Container) (ExecResult, error) { return ExecResult{Code: 137, Late: true}, nil })
+			setHealthCommand(c, func(fsm.Container) (ExecResult, error) { return ExecResult{Code: 137, TimedOut: true}, nil })
 			owner := c.newControl("a")
 			defer owner.prober.Close()
 			ctx, cancel := context.WithCancel(t.Context())

@@ -195,12 +195,12 @@ func (l *modelLeader) changeMembership(v *fsm.State, c membershipChange) []Actio
 }
 
 func (l *modelLeader) keysPass(v *fsm.State, now int64) []Action {
-	keys := Keys{Now: now, Followed: map[string]uint64{}, Fresh: func() (fsm.GossipKey, error) {
+	keys := Keys{Now: now, TrustIndexes: map[string]uint64{}, NewKey: func() (fsm.GossipKey, error) {
 		return fsm.GossipKey{ID: l.m.unique("gossip"), Key: []byte{1}}, nil
 	}}
 	for _, n := range l.m.nodes {
 		if l.getsAnswer(n) {
-			keys.Followed[n.id] = n.view.Trust.Index
+			keys.TrustIndexes[n.id] = n.view.Trust.Index
 		}
 	}
 	if c, _, _ := keys.Plan(v); c != nil {

@@ -32,7 +32,7 @@ func newNodeReconciler(t *leaderTerm) *nodeReconciler {
 }
 
 func (r *nodeReconciler) run(ctx context.Context) error {
-	return r.runPasses(ctx, r.members.Kick, r.pass)
+	return r.runPasses(ctx, r.members.Changed, r.pass)
 }
 
 func (r *nodeReconciler) pass(ctx context.Context) (time.Duration, error) {

@@ -51,7 +51,7 @@ func TestOverloadedContainerIsLeftAloneUntilItHangs(t *testing.T) {
 		result ExecResult
 	}{
 		"http":            {overloadSpec(), ExecResult{}},
-		"command":         {overloadSpec("curl"), ExecResult{Late: true}},
+		"command":         {overloadSpec("curl"), ExecResult{TimedOut: true}},
 		"curl -m":         {overloadSpec("curl"), ExecResult{Code: 28}},
 		"curl -m or exit": {overloadSpec("sh"), ExecResult{Code: 1, Output: "curl: (28) Operation timed out"}},
 	} {

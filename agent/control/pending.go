@@ -189,7 +189,7 @@ func upcomingNode(v *fsm.State, n fsm.Node, now int64, unable map[string]string)
 		return pendingRemoval(n, "it has data that a service is waiting for", noDueTime), true
 	case n.Status == fsm.NodeDead:
 		reason := "it is dead and will be removed as a voter unless it comes back"
-		if n.Leaves {
+		if n.DiedLeaving {
 			reason = "it died while leaving; it will continue to leave if it comes back, and be removed as a voter if it does not"
 		}
 		return pendingRemoval(n, reason, max(0, n.Since+reapAfter.Milliseconds()-now)), true

@@ -25,14 +25,14 @@ func TestAtomicIsFinishedOnceWithinTheScopeOfItsUser(t *testing.T) {
 		web.Mounts = []appspec.Mount{{Source: "/srv", Target: "/srv"}}
 		commit(0, fsm.PutService{Spec: web})
 		web.Image, web.Mounts = "web:2", nil
-		v.Trust.People = []fsm.User{{Name: "ci", Role: fsm.RoleDeploy, Projects: "shop"}}
+		v.Trust.Users = []fsm.User{{Name: "ci", Role: fsm.RoleDeploy, Projects: "shop"}}
 		commit(0, fsm.PutService{Spec: web, By: "admin",
 			Deployment: &fsm.DeploymentRequest{ID: "a", Command: fsm.CommandApply, Remaining: []string{"worker"}}})
 		worker := web
 		worker.Name = "worker"
 		commit(0, fsm.PutService{Spec: worker, By: user, // it continues the admin's deployment
 			Deployment: &fsm.DeploymentRequest{ID: "b", Command: fsm.CommandApply, Atomic: true, Wait: 60e9}})
-		v.Trust.People = nil // the scope outlasts its user
+		v.Trust.Users = nil // the scope outlasts its user
 
 		early, due := planAtomic(v, 59_999), planAtomic(v, 60_000)
 		if len(early) != 0 || len(due) != 1 {

@@ -26,13 +26,13 @@ func planCertificates(v *fsm.State, now int64) (orders []string, removals []Acti
 	}
 
 	for _, c := range v.Certificates {
-		if at := c.Pair.ExpiringAt(); c.Own && at > now {
+		if at := c.Pair.ExpiringAt(); c.Uploaded && at > now {
 			recheckIn = min(recheckIn, time.Duration(min(at-now, recheckIn.Milliseconds()+1))*time.Millisecond)
 		}
 
 		// Keep a certificate that is still valid: the service may come back, and servers issue only
 		// a few per week.
-		automatic := !c.Own && !c.Asked
+		automatic := !c.Uploaded && !c.Requested
 		hasNoValidPair := c.Pair.Until <= now
 		retryDue := c.RetryAt <= now
 		if automatic && hasNoValidPair && retryDue && !containsSorted(wanted, c.Names[0]) {

@@ -25,10 +25,10 @@ func (t *leaderTerm) keysLoop(ctx context.Context) error {
 		}
 
 		v := t.views.View()
-		keys := Keys{Now: t.cfg.Now(), Followed: map[string]uint64{}, Fresh: t.cfg.GossipKey}
+		keys := Keys{Now: t.cfg.Now(), TrustIndexes: map[string]uint64{}, NewKey: t.cfg.GossipKey}
 		if len(v.Trust.Authorities) > 1 || len(v.Trust.Gossip) > 1 {
 			for id, r := range t.collectReports(ctx, v) {
-				keys.Followed[id] = r.Trust
+				keys.TrustIndexes[id] = r.Trust
 			}
 		}
 
@@ -51,11 +51,11 @@ func (t *leaderTerm) keysLoop(ctx context.Context) error {
 // unnoticed leaks, such as an old backup or a decommissioned machine.
 const gossipKeyLifetime = 30 * 24 * time.Hour
 
-// Keys is the input for planning a key rotation. Fresh generates a new gossip key.
+// Keys is the input for planning a key rotation. NewKey generates a new gossip key.
 type Keys struct {
-	Now      int64             // cluster time in ms
-	Followed map[string]uint64 // the Trust.Index that each node uses
-	Fresh    func() (fsm.GossipKey, error)
+	Now          int64             // cluster time in ms
+	TrustIndexes map[string]uint64 // the Trust.Index that each node uses
+	NewKey       func() (fsm.GossipKey, error)
 }
 
 // Plan returns the next step of a key rotation, or what the rotation is waiting for. A new key is
@@ -86,7 +86,7 @@ func (ks Keys) Plan(v *fsm.State) (c fsm.Command, waitReason string, err error) 
 		return nil, "", nil
 	}
 
-	k, err := ks.Fresh()
+	k, err := ks.NewKey()
 	if err != nil {
 		return nil, "", err
 	}
@@ -110,7 +110,7 @@ func (ks Keys) gossipKeyStale(t fsm.Trust) bool {
 func (ks Keys) laggingNodes(v *fsm.State) string {
 	var names []string
 	for _, n := range v.Nodes {
-		if n.Status != fsm.NodeLeft && ks.Followed[n.ID] < v.Trust.Index {
+		if n.Status != fsm.NodeLeft && ks.TrustIndexes[n.ID] < v.Trust.Index {
 			names = append(names, fmt.Sprintf("node %s (%s)", n.ID, n.Status))
 		}
 	}

@@ -28,7 +28,7 @@ func planNodes(v *fsm.State, self string, observations map[string]nodeObservatio
 		switch {
 		case s.Gossip == "alive" && n.Status == fsm.NodeSuspect:
 			set(fsm.NodeAlive, "gossip reports it alive again")
-		case s.Gossip == "alive" && n.Status == fsm.NodeDead && s.APIResponds && n.Leaves:
+		case s.Gossip == "alive" && n.Status == fsm.NodeDead && s.APIResponds && n.DiedLeaving:
 			set(fsm.NodeDraining, "it is back and continues to leave")
 		case s.Gossip == "alive" && n.Status == fsm.NodeDead && s.APIResponds:
 			set(fsm.NodeAlive, "it is back: gossip reports it alive and its API responds")

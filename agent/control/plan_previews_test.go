@@ -49,7 +49,7 @@ func TestOtherCertificatesAreOrderedBeforeThoseOfPreviews(t *testing.T) {
 	want("www.other")
 	v.Certificates = []fsm.Certificate{{Names: []string{"www.other"}, RetryAt: 2000}}
 	want("001-shop.example 002-shop.example 003-shop.example")
-	v.Certificates = slices.Insert(v.Certificates, 0, fsm.Certificate{Names: []string{"*.example"}, Own: true, Pair: fsm.KeyPair{Until: 1e12}})
+	v.Certificates = slices.Insert(v.Certificates, 0, fsm.Certificate{Names: []string{"*.example"}, Uploaded: true, Pair: fsm.KeyPair{Until: 1e12}})
 	want("")
 }
 

@@ -95,12 +95,12 @@ func TestSlowProbesKeepAContainerReady(t *testing.T) {
 		var probes atomic.Int32
 		c.locked(func() {
 			c.exec = func(row fsm.Container) (ExecResult, error) {
-				return ExecResult{Late: row.Number == 1 && probes.Add(1)%maxInconclusiveChecks != 0}, nil
+				return ExecResult{TimedOut: row.Number == 1 && probes.Add(1)%maxInconclusiveChecks != 0}, nil
 			}
 		})
 		c.holdsFor(time.Minute, "two timeouts in a row change nothing", readyRowsAre(1, 2, 3))
 		c.locked(func() {
-			c.exec = func(row fsm.Container) (ExecResult, error) { return ExecResult{Late: row.Number == 1}, nil }
+			c.exec = func(row fsm.Container) (ExecResult, error) { return ExecResult{TimedOut: row.Number == 1}, nil }
 		})
 		c.waitUntil(5*time.Second, "1 is not ready", readyRowsAre(2, 3))
 	})

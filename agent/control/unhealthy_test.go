@@ -40,7 +40,7 @@ func (c *fakeCluster) respondWith(status func(container *fakeContainer, path str
 			}
 
 			code := status(container, "/health")
-			return ExecResult{Code: code / 400, Late: code == frozen}, nil
+			return ExecResult{Code: code / 400, TimedOut: code == frozen}, nil
 		}
 	})
 }

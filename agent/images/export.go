@@ -11,7 +11,7 @@ import (
 // Locate describes a kept image, and returns a function that writes its archive, from this node or else
 // from another that has it.
 func (s *Service) Locate(ctx context.Context, key string) (about imagestore.LocalImage, write func(io.Writer) error, err error) {
-	if about, err = s.Store.About(ctx, key); err == nil {
+	if about, err = s.Store.Inspect(ctx, key); err == nil {
 		return about, func(w io.Writer) error { return s.Store.Send(ctx, key, 0, w) }, nil
 	}
 
@@ -22,7 +22,7 @@ func (s *Service) Locate(ctx context.Context, key string) (about imagestore.Loca
 			continue
 		}
 
-		if about, err := s.About(ctx, n.ID, key); err == nil {
+		if about, err := s.Inspect(ctx, n.ID, key); err == nil {
 			return about, func(w io.Writer) error {
 				archive, err := s.Fetch(ctx, n.ID, key, 0)
 				if err != nil {

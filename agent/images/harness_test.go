@@ -83,8 +83,8 @@ func (c *imageCluster) node(id string) *imageNode {
 	return c.nodes[id]
 }
 
-func (c *imageCluster) About(ctx context.Context, node, key string) (imagestore.LocalImage, error) {
-	return c.node(node).Store.About(ctx, key)
+func (c *imageCluster) Inspect(ctx context.Context, node, key string) (imagestore.LocalImage, error) {
+	return c.node(node).Store.Inspect(ctx, key)
 }
 
 func (c *imageCluster) Fetch(ctx context.Context, node, key string, skipLayers int) (io.ReadCloser, error) {
@@ -109,7 +109,7 @@ func (c *imageCluster) addNode(id string, kind testutil.EngineKind) *imageNode {
 		return "ann", password, password != "", nil
 	})
 	cfg := imagestore.Config{
-		Node: id, Dir: filepath.Join(t.TempDir(), imageStagingDir), Logger: n.log, Life: t.Context(), Disks: func() []string { return nil },
+		Node: id, Dir: filepath.Join(t.TempDir(), imageStagingDir), Logger: n.log, Lifetime: t.Context(), Disks: func() []string { return nil },
 		Settled: func() bool { return true }, Repository: func() string { return clusterRepository("c1") },
 	}
 	store := n.useDocker(d, &cfg)

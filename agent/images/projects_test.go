@@ -79,7 +79,7 @@ func TestUploadIsVerifiedAndStaysInItsProject(t *testing.T) {
 	c.commit(fsm.PutProject{Name: "prod", Isolated: true})
 	c.commit(fsm.PutProject{Name: "staging", Isolated: true})
 	c.commit(fsm.KeepImage{Key: built.Fingerprint, Name: "app:1", Project: "prod"})
-	pushed, err := n.Store.About(ctx, built.Fingerprint)
+	pushed, err := n.Store.Inspect(ctx, built.Fingerprint)
 	if err != nil {
 		t.Fatal(err)
 	}

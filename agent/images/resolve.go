@@ -184,7 +184,7 @@ func (s *Service) ImageVolumes(ctx context.Context, name string, image api.Resol
 		}
 	}
 
-	switch kept, err := s.Store.About(ctx, cmp.Or(image.Digest, image.Fingerprint)); {
+	switch kept, err := s.Store.Inspect(ctx, cmp.Or(image.Digest, image.Fingerprint)); {
 	case err == nil:
 		return s.docker.ImageVolumes(ctx, kept.ID)
 	case !errors.Is(err, imagestore.ErrImageNotFound) && image.Digest == "":

@@ -64,7 +64,7 @@ func New(life context.Context, c Config) *Service {
 	s.credentials = registry.NewKeychain(s.registryPassword)
 
 	cfg := imagestore.Config{
-		Node: s.node, Dir: filepath.Join(c.DataDir, imageStagingDir), Logger: c.Logger, Life: life,
+		Node: s.node, Dir: filepath.Join(c.DataDir, imageStagingDir), Logger: c.Logger, Lifetime: life,
 		Disks:      func() []string { return []string{c.DataDir} },
 		Settled:    c.Settled,
 		Repository: func() string { return clusterRepository(m.Identity.ClusterID()) },
@@ -75,7 +75,7 @@ func New(life context.Context, c Config) *Service {
 	case *engine.Docker:
 		store = s.useDocker(eng, &cfg)
 	case *engine.Process:
-		cfg.Programs, store = true, processImages{eng}
+		cfg.ProcessEngine, store = true, processImages{eng}
 	}
 	s.Store = imagestore.New(cfg, cluster.CommittedViews{Views: m.Views}, m.Proposer, store, s, s)
 	return s
@@ -124,11 +124,11 @@ func (d dockerImages) Names(ctx context.Context, repository string) ([]string, e
 	return d.Docker.Names(ctx, repository)
 }
 
-func (d dockerImages) Stack(ctx context.Context, layers []string) (int, error) {
+func (d dockerImages) CountBaseLayers(ctx context.Context, layers []string) (int, error) {
 	if err := d.arrivals.discardInterrupted(ctx); err != nil {
 		return 0, err
 	}
-	return d.Docker.Stack(ctx, layers)
+	return d.Docker.CountBaseLayers(ctx, layers)
 }
 
 func (d dockerImages) Image(ctx context.Context, name string) (imagestore.LocalImage, error) {
@@ -176,9 +176,11 @@ func (processImages) Names(context.Context, string) ([]string, error) { return n
 func (processImages) Save(context.Context, string) (io.ReadCloser, error) {
 	return nil, errProcessEngine
 }
-func (processImages) Load(context.Context, io.Reader) error        { return errProcessEngine }
-func (processImages) Stack(context.Context, []string) (int, error) { return 0, errProcessEngine }
-func (processImages) Platform(context.Context) (string, error)     { return "", errProcessEngine }
+func (processImages) Load(context.Context, io.Reader) error { return errProcessEngine }
+func (processImages) CountBaseLayers(context.Context, []string) (int, error) {
+	return 0, errProcessEngine
+}
+func (processImages) Platform(context.Context) (string, error) { return "", errProcessEngine }
 
 // registryPassword returns the stored credentials for a registry, if there are any.
 func (s *Service) registryPassword(host string) (user, password string, ok bool, err error) {
@@ -265,8 +267,8 @@ func (s *Service) download(ctx context.Context, name, digest string, w io.Writer
 	return s.credentials.WriteArchive(ctx, s.Pinned(name, digest), platform, w)
 }
 
-// About implements images.Peers.
-func (s *Service) About(ctx context.Context, node, key string) (imagestore.LocalImage, error) {
+// Inspect implements images.Peers.
+func (s *Service) Inspect(ctx context.Context, node, key string) (imagestore.LocalImage, error) {
 	c, err := s.peers.Client(node)
 	if err != nil {
 		return imagestore.LocalImage{}, err
@@ -284,9 +286,9 @@ func (s *Service) Fetch(ctx context.Context, node, key string, skipLayers int) (
 	return c.ImageArchive(ctx, key, skipLayers)
 }
 
-// AboutImage describes a stored image to another node.
-func (s *Service) AboutImage(ctx context.Context, key string) (api.ImageDetails, error) {
-	about, err := s.Store.About(ctx, key)
+// InspectImage describes a stored image to another node.
+func (s *Service) InspectImage(ctx context.Context, key string) (api.ImageDetails, error) {
+	about, err := s.Store.Inspect(ctx, key)
 	return api.ImageDetails(about), imageAPIError(err)
 }
 
@@ -325,8 +327,8 @@ func (s *Service) OfferImage(ctx context.Context, o api.ImageOffer) (api.ImageUp
 	return api.ImageUploadPlan(wants), imageAPIError(err)
 }
 
-// TakeLayer receives a layer of a push.
-func (s *Service) TakeLayer(_ context.Context, key, layer string, from, size int64, r io.Reader) error {
+// ReceiveLayer receives a layer of a push.
+func (s *Service) ReceiveLayer(_ context.Context, key, layer string, from, size int64, r io.Reader) error {
 	return imageAPIError(s.Store.UploadLayer(key, layer, from, size, r))
 }
 

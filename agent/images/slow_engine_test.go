@@ -77,7 +77,7 @@ func TestFailedImageLookupIsNotReadAsUnchanged(t *testing.T) {
 	if m, err := s.Image(t.Context(), deployed.Spec, ""); err == nil {
 		t.Errorf("an engine that cannot describe the image: %+v, want an error", m)
 	}
-	if have, err := s.docker.Stack(t.Context(), nil); have != 0 || err != nil {
+	if have, err := s.docker.CountBaseLayers(t.Context(), nil); have != 0 || err != nil {
 		t.Errorf("Stack without layers = %d, %v; want 0 without a look at the images", have, err)
 	}
 

@@ -157,7 +157,7 @@ func (n *Network) prepareCall(ctx context.Context, from, to netip.AddrPort) bool
 func serviceAt(v *fsm.State, address func(number int) netip.Addr, addr netip.Addr) *fsm.Service {
 	for i := range v.Services {
 		sv := &v.Services[i]
-		if address(sv.Inside) == addr {
+		if address(sv.AddressNumber) == addr {
 			return sv
 		}
 		for _, number := range sv.ReplicaAddresses {

@@ -25,7 +25,7 @@ func openDiscovery(n *Network) *discovery.Discovery {
 	host, _, _ := net.SplitHostPort(n.cfg.ProxyAddr) // checked by Validate
 	var d *discovery.Discovery
 	d = discovery.Open(discovery.Config{
-		Folder: n.cfg.DataDir, Public: host, Covered: n.cfg.wildcardProxyPort(), Logger: n.cfg.Logger,
+		Dir: n.cfg.DataDir, Public: host, WildcardPort: n.cfg.wildcardProxyPort(), Logger: n.cfg.Logger,
 		Services: func() []discovery.Service { return discoveryServices(n.views.View()) },
 		Changed:  n.views.Subscribe,
 		Serve: func(ctx context.Context, l net.Listener, service string) error {
@@ -34,12 +34,12 @@ func openDiscovery(n *Network) *discovery.Discovery {
 			}
 			return n.proxy.AddListener(ctx, proxy.ServiceListener{Listener: l, Service: service})
 		},
-		Answer: func(ctx context.Context, packets net.PacketConn, stream net.Listener) error {
+		ServeDNS: func(ctx context.Context, packets net.PacketConn, stream net.Listener) error {
 			server := packets.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
 			find := func(client netip.Addr, name string) (netip.Addr, bool) {
 				return n.resolve(server, client, name)
 			}
-			s := dns.Server{Zone: discovery.Zone, FindFor: find, May: d.Allows, Conf: dns.HostResolvConf(d.DNSAddress())}
+			s := dns.Server{Zone: discovery.Zone, FindFor: find, Allows: d.Allows, Conf: dns.HostResolvConf(d.DNSAddress())}
 			s.LocalOnly = n.IsClosed
 			return s.Serve(ctx, packets, stream)
 		},
@@ -79,7 +79,7 @@ func (c Config) wildcardProxyPort() int {
 func discoveryServices(v *fsm.State) []discovery.Service {
 	out := make([]discovery.Service, 0, len(v.Services))
 	for _, s := range v.Services {
-		x := discovery.Service{Name: s.Name, Number: s.Inside, Ports: []int{s.Spec.ContainerPort}, Replicas: s.ReplicaAddresses}
+		x := discovery.Service{Name: s.Name, Number: s.AddressNumber, Ports: []int{s.Spec.ContainerPort}, Replicas: s.ReplicaAddresses}
 		if s.Spec.Protocol != appspec.TCP && s.Spec.ContainerPort != 80 {
 			x.Ports = append(x.Ports, 80)
 		}

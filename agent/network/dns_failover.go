@@ -35,7 +35,7 @@ func (c *failoverCluster) Nodes(ctx context.Context) (out []failover.Node, isLea
 	for _, o := range v.Nodes {
 		if o.Status != fsm.NodeLeft {
 			out = append(out, failover.Node{
-				ID: o.ID, Public: failover.ProbeAddress(o.Addr, o.ProxyAddr), To: c.publicAddrs[o.ID], Goes: o.Leaving(),
+				ID: o.ID, ProbeAddr: failover.ProbeAddress(o.Addr, o.ProxyAddr), Addrs: c.publicAddrs[o.ID], Leaving: o.Leaving(),
 				Dead: o.Status == fsm.NodeDead,
 			})
 		}
@@ -57,8 +57,8 @@ func (c *failoverCluster) refreshAddrs(ctx context.Context, v *fsm.State) {
 	}
 }
 
-// Leads implements failover.Cluster.
-func (c *failoverCluster) Leads(ctx context.Context) error { return c.views.Raft.Barrier(ctx) }
+// VerifyLeader implements failover.Cluster.
+func (c *failoverCluster) VerifyLeader(ctx context.Context) error { return c.views.Raft.Barrier(ctx) }
 
 // failbackDelay is how long a recovered node must serve requests before its address returns to DNS.
 const failbackDelay = 5 * time.Second
@@ -73,5 +73,5 @@ func NewDNSFailover(dnsName, server, keyFile string, v *cluster.Views, p *cluste
 		return nil // Validate has rejected this
 	}
 	nodes := &failoverCluster{views: v, peers: p, publicAddrs: map[string][]string{}}
-	return failover.New(failover.Config{Name: dnsName, Logger: log, Pause: failbackDelay}, nodes, name)
+	return failover.New(failover.Config{Name: dnsName, Logger: log, HoldDown: failbackDelay}, nodes, name)
 }

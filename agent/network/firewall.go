@@ -116,8 +116,8 @@ func firewallConfig(c Config, cluster string, discoveryBlock netip.Prefix, conta
 		return firewall.Config{}, fmt.Errorf("--addr: %w", err)
 	}
 	return firewall.Config{
-		Cluster: cluster, Node: c.NodeID, Address: addr, Open: c.daemonPorts(), Containers: containers, Shut: c.blockedAddrs(),
-		Inside: discoveryBlock, Logger: c.Logger,
+		Cluster: cluster, Node: c.NodeID, Address: addr, PublicPorts: c.daemonPorts(), Containers: containers, BlockedAddrs: c.blockedAddrs(),
+		ServiceRange: discoveryBlock, Logger: c.Logger,
 	}, nil
 }
 

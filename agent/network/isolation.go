@@ -22,7 +22,7 @@ func (n *Network) isolation() *firewall.Isolation {
 	iso := isolationOf(v, n.cfg.NodeID, n.projects.known.Load().byProject, n.Discovery.Address)
 	own, _ := netip.ParseAddr(n.cfg.Addr) // behind NAT, the state has another address
 	iso.Nodes, iso.DefaultSubnets = append(n.Firewall.peerAddrs(), own), bridgeSubnets("docker0")
-	iso.Open = append(n.cfg.daemonPorts(), iso.Open...)
+	iso.PublicPorts = append(n.cfg.daemonPorts(), iso.PublicPorts...)
 	return iso
 }
 
@@ -32,7 +32,7 @@ func isolationOf(v *fsm.State, self string, networks map[string]engine.Network, 
 	for i := range v.Services {
 		sv := &v.Services[i]
 		var addrs []netip.Addr
-		for _, number := range append([]int{sv.Inside}, sv.ReplicaAddresses...) {
+		for _, number := range append([]int{sv.AddressNumber}, sv.ReplicaAddresses...) {
 			if a := address(number); a.IsValid() {
 				addrs = append(addrs, a)
 			}
@@ -82,7 +82,7 @@ func isolationOf(v *fsm.State, self string, networks map[string]engine.Network, 
 	}
 
 	for _, port := range slices.Sorted(maps.Keys(published)) {
-		iso.Open = append(iso.Open, uint16(port))
+		iso.PublicPorts = append(iso.PublicPorts, uint16(port))
 	}
 
 	return iso

@@ -75,7 +75,8 @@ func TestFirewallGetsWhatMayCallAllows(t *testing.T) {
 		t.Fatalf("isolation = %+v, want staging as the only caller, and the port 8001 isolated", iso)
 	}
 	for _, sv := range v.Services {
-		if got := slices.Contains(iso.Callers[0].Services, address(sv.Inside)); got != v.MayCall("staging", &sv.Spec) {
+		if got := slices.Contains(iso.Callers[0].Services, address(sv.AddressNumber)); got != v.MayCall("staging",
+			&sv.Spec) {
 			t.Errorf("staging may reach the address of %s = %t, unlike MayCall", sv.Name, got)
 		}
 	}
@@ -97,7 +98,7 @@ func TestFirewallIgnoresAnEntryThatIsOlderThanThePreview(t *testing.T) {
 	address := func(number int) netip.Addr { return netip.AddrFrom4([4]byte{169, 254, 32, byte(number)}) }
 	iso := isolationOf(v, "n1", map[string]engine.Network{"wiki-pr": {Bridge: "docker0-ac1000"}}, address)
 	own, _ := v.Service(web.Name)
-	if got := iso.Callers[0].Services; !slices.Equal(got, []netip.Addr{address(own.Inside)}) {
+	if got := iso.Callers[0].Services; !slices.Equal(got, []netip.Addr{address(own.AddressNumber)}) {
 		t.Errorf("the preview may reach %v, want only its own service", got)
 	}
 }

@@ -52,7 +52,7 @@ type nodeNames struct {
 // resolver returns the address of the DNS server for a container.
 func (nn nodeNames) resolver(spec appspec.Spec) netip.Addr {
 	sv, _ := nn.view.Service(spec.Name)
-	if a := nn.discovery.Address(sv.Inside); a.IsValid() && hasOwnResolver(nn.view, sv) {
+	if a := nn.discovery.Address(sv.AddressNumber); a.IsValid() && hasOwnResolver(nn.view, sv) {
 		return a
 	}
 	return nn.discovery.Resolver(spec.Name, spec.Separated.Services)
@@ -169,7 +169,7 @@ func (nn nodeNames) find(from appspec.Spec, server netip.Addr, name string) (net
 // addresses. Other clients get the zero spec, which has no project.
 func (nn nodeNames) clientSpec(server, client netip.Addr) (spec appspec.Spec, ownResolver bool) {
 	for i := range nn.view.Services {
-		if sv := &nn.view.Services[i]; nn.discovery.Address(sv.Inside) == server {
+		if sv := &nn.view.Services[i]; nn.discovery.Address(sv.AddressNumber) == server {
 			return sv.Spec, true
 		}
 	}

@@ -51,7 +51,7 @@ func twoProjectNames(t *testing.T, commands ...fsm.Command) nodeNames {
 	v := twoProjectState(t, commands...)
 	dataDir := t.TempDir()
 	t.Cleanup(func() { discovery.Remove(dataDir) }) // the route would keep the block from other tests
-	d := discovery.Open(discovery.Config{Folder: dataDir, Logger: slog.New(slog.DiscardHandler),
+	d := discovery.Open(discovery.Config{Dir: dataDir, Logger: slog.New(slog.DiscardHandler),
 		Services: func() []discovery.Service { return discoveryServices(v) }})
 	t.Cleanup(d.Close)
 	if reason, _ := d.State(); reason != "" {

@@ -17,7 +17,8 @@ import (
 func withService(t *testing.T, spec appspec.Spec) *fsm.State {
 	t.Helper()
 	v := *fixture.NewStore(t).View()
-	v.Services = append(slices.Clone(v.Services), fsm.Service{Name: spec.Name, Inside: 9, Spec: spec.WithDefaults()})
+	v.Services = append(slices.Clone(v.Services),
+		fsm.Service{Name: spec.Name, AddressNumber: 9, Spec: spec.WithDefaults()})
 	return &v
 }
 

@@ -86,7 +86,7 @@ func TestRehearsalCallsOnlyItselfAndHasNoOtherCaller(t *testing.T) {
 	address := func(number int) netip.Addr { return netip.AddrFrom4([4]byte{169, 254, 32, byte(number)}) }
 	iso := isolationOf(v, "n1", n.projects.known.Load().byProject, address)
 	own, _ := v.Service("wiki-r-web")
-	if c := iso.Callers[1]; c.All || !slices.Equal(c.Services, []netip.Addr{address(own.Inside)}) {
+	if c := iso.Callers[1]; c.All || !slices.Equal(c.Services, []netip.Addr{address(own.AddressNumber)}) {
 		t.Errorf("the rehearsal = %+v, want it to reach only its own service", c)
 	}
 	if !slices.Equal(iso.ClosedPorts, []uint16{8002}) {

@@ -36,7 +36,7 @@ func newPortRedirect(n *Network) *portRedirect {
 	r := &portRedirect{block: d.Block(), identity: n.member.Identity, views: views, log: n.cfg.Logger}
 	if !n.cfg.FirewallOff {
 		r.rules = firewall.NewRedirect(firewall.RedirectConfig{
-			Block: d.Block(), Listener: d.RedirectAddress(), Covered: n.cfg.wildcardProxyPort(), Prepare: n.prepareCall, Logger: n.cfg.Logger,
+			ServiceRange: d.Block(), Listener: d.RedirectAddress(), WildcardPort: n.cfg.wildcardProxyPort(), Prepare: n.prepareCall, Logger: n.cfg.Logger,
 			Isolation: n.isolation, HasClosedNetwork: func() bool { return n.projects.known.Load().hasClosed },
 			Unready: func() []netip.AddrPort { return unreadyAddrs(views.View(), d.Address) },
 		})
@@ -71,7 +71,7 @@ func unreadyAddrs(v *fsm.State, address func(number int) netip.Addr) (out []neti
 				out = append(out, netip.AddrPortFrom(a, uint16(s.Spec.ContainerPort)))
 			}
 		}
-		switch a := address(s.Inside); {
+		switch a := address(s.AddressNumber); {
 		case !a.IsValid() || s.Asleep || len(v.ReadyRows(s)) > 0:
 		case s.Spec.Protocol == appspec.TCP:
 			out = append(out, netip.AddrPortFrom(a, uint16(s.Spec.ContainerPort)))

@@ -29,9 +29,9 @@ func (w *Worker) reportAddresses(list []Container, busy map[rowKey]bool) {
 		}
 		switch current, _, _ := (planInput{row: &row, present: present[k]}).splitContainers(); {
 		case current == nil || !isAlive(*current):
-			w.cfg.Moved(row, "")
+			w.cfg.AddrChanged(row, "")
 		case current.State == stateRunning:
-			w.cfg.Moved(row, current.Addr)
+			w.cfg.AddrChanged(row, current.Addr)
 		}
 	}
 }

@@ -13,7 +13,7 @@ func (tn *testNode) watchAddresses() (want func(number int, addr string)) {
 	addrs := map[int]string{}
 	tn.edit = func(cfg *runner.Config) {
 		cfg.RoutedView = tn.View
-		cfg.Moved = func(row fsm.Container, addr string) {
+		cfg.AddrChanged = func(row fsm.Container, addr string) {
 			tn.mu.Lock()
 			defer tn.mu.Unlock()
 			addrs[row.Number] = addr

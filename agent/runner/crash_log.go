@@ -68,7 +68,7 @@ func (w *Worker) captureCrashLog(ctx context.Context, k rowKey, row *fsm.Contain
 		crashed.log.How = row.Reason
 	}
 
-	if w.cfg.WordsDir == "" {
+	if w.cfg.CrashLogDir == "" {
 		return crashed
 	}
 
@@ -117,7 +117,7 @@ func (w *Worker) recordCrash(ctx context.Context, k rowKey, state *rowState, cra
 		}
 	}
 
-	if w.cfg.WordsDir == "" {
+	if w.cfg.CrashLogDir == "" {
 		return
 	}
 
@@ -131,10 +131,10 @@ func (w *Worker) saveCrashLog(l CrashLog) error {
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(w.cfg.WordsDir, 0o700); err != nil {
+	if err := os.MkdirAll(w.cfg.CrashLogDir, 0o700); err != nil {
 		return err
 	}
-	path := filepath.Join(w.cfg.WordsDir, fmt.Sprintf("%s-%d.json", l.Service, l.Number))
+	path := filepath.Join(w.cfg.CrashLogDir, fmt.Sprintf("%s-%d.json", l.Service, l.Number))
 	if err := disk.WriteAtomically(path, b); err != nil {
 		return err
 	}
@@ -143,7 +143,7 @@ func (w *Worker) saveCrashLog(l CrashLog) error {
 
 // pruneCrashLogs removes the oldest files beyond maxCrashLogs.
 func (w *Worker) pruneCrashLogs() error {
-	list, err := os.ReadDir(w.cfg.WordsDir)
+	list, err := os.ReadDir(w.cfg.CrashLogDir)
 	list = slices.DeleteFunc(list, os.DirEntry.IsDir) // see sweepJobOutput
 	if err != nil || len(list) <= maxCrashLogs {
 		return err
@@ -159,7 +159,7 @@ func (w *Worker) pruneCrashLogs() error {
 	slices.SortFunc(list, func(a, b os.DirEntry) int { return cmp.Compare(modTime(a), modTime(b)) })
 
 	for _, e := range list[:len(list)-maxCrashLogs] {
-		if err := os.Remove(filepath.Join(w.cfg.WordsDir, e.Name())); err != nil && !os.IsNotExist(err) {
+		if err := os.Remove(filepath.Join(w.cfg.CrashLogDir, e.Name())); err != nil && !os.IsNotExist(err) {
 			return err
 		}
 	}
@@ -170,7 +170,7 @@ func (w *Worker) pruneCrashLogs() error {
 // CrashLogs returns a service's crash logs on this node, sorted by container number. If number is
 // not 0, it returns only that container's log. tail limits the lines of each log, and 0 means all.
 func (w *Worker) CrashLogs(service string, number, tail int) ([]CrashLog, error) {
-	list, err := os.ReadDir(w.cfg.WordsDir)
+	list, err := os.ReadDir(w.cfg.CrashLogDir)
 	if err != nil && !os.IsNotExist(err) {
 		return nil, fmt.Errorf("read crash logs: %w", err)
 	}
@@ -181,7 +181,7 @@ func (w *Worker) CrashLogs(service string, number, tail int) ([]CrashLog, error)
 			continue
 		}
 
-		b, err := os.ReadFile(filepath.Join(w.cfg.WordsDir, e.Name()))
+		b, err := os.ReadFile(filepath.Join(w.cfg.CrashLogDir, e.Name()))
 		if os.IsNotExist(err) {
 			continue
 		}

@@ -194,8 +194,8 @@ func (w *Worker) canStartWhenPortFree(row fsm.Container, a rowAction) bool {
 func (w *Worker) recordLocalRestart(state *rowState, row fsm.Container, observed *fsm.Observe) {
 	state.localRestartAt = time.Now().Add(backoff.Doubled(minLocalRestartDelay, state.localRestarts, maxLocalRestartDelay))
 	state.localRestarts++
-	if w.cfg.Moved != nil && observed.Phase == fsm.Running {
-		w.cfg.Moved(row, observed.LocalAddr)
+	if w.cfg.AddrChanged != nil && observed.Phase == fsm.Running {
+		w.cfg.AddrChanged(row, observed.LocalAddr)
 	}
 }
 

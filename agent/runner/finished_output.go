@@ -27,7 +27,7 @@ func (w *Worker) finishedHere(k rowKey) (fsm.FinishedContainer, bool) {
 // finishedOutputPath returns the file that holds finishedLabel on its first line, followed by the
 // container's output.
 func (w *Worker) finishedOutputPath(k rowKey) string {
-	return filepath.Join(w.cfg.WordsDir, fmt.Sprintf("%s-%d.output", k.service, k.number))
+	return filepath.Join(w.cfg.CrashLogDir, fmt.Sprintf("%s-%d.output", k.service, k.number))
 }
 
 func finishedLabel(f fsm.FinishedContainer) string {
@@ -41,10 +41,10 @@ func (w *Worker) saveFinishedOutput(ctx context.Context, k rowKey, c Container) 
 	if !ok || versionOf(c) != (rowVersion{f.Created, f.Generation}) {
 		return false
 	}
-	if w.cfg.WordsDir == "" || c.State == stateRemoving {
+	if w.cfg.CrashLogDir == "" || c.State == stateRemoving {
 		return !f.Failed
 	}
-	err := os.MkdirAll(w.cfg.WordsDir, 0o700)
+	err := os.MkdirAll(w.cfg.CrashLogDir, 0o700)
 	if err == nil {
 		err = disk.WriteAtomically(w.finishedOutputPath(k), []byte(finishedLabel(f)+"\n"+w.readTaskOutput(ctx, c)))
 	}

@@ -16,10 +16,10 @@ import (
 const timedOutSuffix = ".timed-out"
 
 // jobOutputDir holds the output of the runs that the state lists, in files named SERVICE.LABEL.
-func (w *Worker) jobOutputDir() string { return filepath.Join(w.cfg.WordsDir, "jobs") }
+func (w *Worker) jobOutputDir() string { return filepath.Join(w.cfg.CrashLogDir, "jobs") }
 
 func (w *Worker) markTimedOut(k taskKey) {
-	if w.cfg.WordsDir == "" {
+	if w.cfg.CrashLogDir == "" {
 		return
 	}
 	err := errors.Join(os.MkdirAll(w.jobOutputDir(), 0o700), disk.WriteAtomically(w.taskOutputPath(k)+timedOutSuffix, nil))
@@ -30,13 +30,13 @@ func (w *Worker) markTimedOut(k taskKey) {
 
 func (w *Worker) markedTimedOut(k taskKey) bool {
 	_, err := os.Stat(w.taskOutputPath(k) + timedOutSuffix)
-	return w.cfg.WordsDir != "" && err == nil
+	return w.cfg.CrashLogDir != "" && err == nil
 }
 
 // sweepJobOutput removes the files of the runs that the state no longer lists. After a failure, the
 // next pass tries again.
 func (w *Worker) sweepJobOutput() {
-	if w.cfg.WordsDir == "" {
+	if w.cfg.CrashLogDir == "" {
 		return
 	}
 	files, _ := os.ReadDir(w.jobOutputDir())

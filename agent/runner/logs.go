@@ -54,12 +54,12 @@ func (w *Worker) DeleteSavedOutput(service string) {
 		return
 	}
 	own := regexp.MustCompile(`^` + regexp.QuoteMeta(service) + `(-\d+\.(json|output)|\.before)$`)
-	entries, _ := os.ReadDir(w.cfg.WordsDir) // it exists only once something has been saved
+	entries, _ := os.ReadDir(w.cfg.CrashLogDir) // it exists only once something has been saved
 	for _, e := range entries {
 		if !own.MatchString(e.Name()) {
 			continue
 		}
-		if err := os.Remove(filepath.Join(w.cfg.WordsDir, e.Name())); err != nil {
+		if err := os.Remove(filepath.Join(w.cfg.CrashLogDir, e.Name())); err != nil {
 			w.log.Warn("failed to delete saved output", "service", service, "reason", err)
 		}
 	}

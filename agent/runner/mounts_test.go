@@ -28,7 +28,7 @@ func TestOnlyAllowedHostPathsAreMounted(t *testing.T) {
 				return
 			}
 			if got := spy.last().Mounts; len(got) != 1 ||
-				got[0] != (runner.Mount{Source: source, Target: "/a", There: true, ReadOnly: true}) {
+				got[0] != (runner.Mount{Source: source, Target: "/a", MustExist: true, ReadOnly: true}) {
 				t.Errorf("%s: mounts = %+v, reason = %q; want one read-only mount", source, got, row.Reason)
 			}
 		})

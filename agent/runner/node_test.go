@@ -151,7 +151,7 @@ func (tn *testNode) start() { tn.startWith(tn.engine) }
 
 func (tn *testNode) startWith(e runner.Engine) {
 	cfg := runner.Config{
-		Node: "n1", HostIP: "127.0.0.1", Proxy: "10.0.0.1:80", VolumeDir: "/var/lib/orchd/volumes", WordsDir: tn.crashLogDir, FilesDir: tn.filesDir, Allowed: []string{"/srv/pictures"}, Reveal: fakeReveal,
+		Node: "n1", HostIP: "127.0.0.1", Proxy: "10.0.0.1:80", VolumeDir: "/var/lib/orchd/volumes", CrashLogDir: tn.crashLogDir, FilesDir: tn.filesDir, AllowedMounts: []string{"/srv/pictures"}, Unseal: fakeReveal,
 		ClusterID: func() string { return tn.View().ClusterID },
 		CaughtUp: func(ctx context.Context) error {
 			select {
@@ -161,8 +161,8 @@ func (tn *testNode) startWith(e runner.Engine) {
 				return ctx.Err()
 			}
 		},
-		Alone: func() bool { tn.mu.Lock(); defer tn.mu.Unlock(); return tn.leaderless },
-		Moved: func(_ fsm.Container, addr string) {
+		IsLeaderless: func() bool { tn.mu.Lock(); defer tn.mu.Unlock(); return tn.leaderless },
+		AddrChanged: func(_ fsm.Container, addr string) {
 			tn.mu.Lock()
 			defer tn.mu.Unlock()
 			tn.movedAddrs = append(tn.movedAddrs, addr)

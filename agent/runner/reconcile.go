@@ -103,7 +103,7 @@ func (w *Worker) pass(ctx context.Context) (time.Duration, error) {
 }
 
 // isLeaderless reports whether there has been no leader for a while.
-func (w *Worker) isLeaderless() bool { return w.cfg.Alone != nil && w.cfg.Alone() }
+func (w *Worker) isLeaderless() bool { return w.cfg.IsLeaderless != nil && w.cfg.IsLeaderless() }
 
 func (w *Worker) busyRows() map[rowKey]bool {
 	w.mu.Lock()

@@ -44,14 +44,14 @@ type Config struct {
 	// IsRegistered reports whether the state has this process's address for the node. Only then are containers
 	// replaced that are published on another address than HostIP. If it is nil, they never are.
 	IsRegistered func(*fsm.State) bool
-	// Allowed are the only host paths that containers may mount. Paths below them are not allowed,
+	// AllowedMounts are the only host paths that containers may mount. Paths below them are not allowed,
 	// because a container that can write there could replace them with links.
-	Allowed []string
-	// Names returns the DNS servers, search domains and extra hosts for service discovery. If it is
+	AllowedMounts []string
+	// DNSConfig returns the DNS servers, search domains and extra hosts for service discovery. If it is
 	// nil, the engine's defaults apply.
-	Names func() (servers, search, hosts []string)
-	// NamesFor is like Names for the containers of one spec, and takes precedence over it.
-	NamesFor func(appspec.Spec) (servers, search, hosts []string)
+	DNSConfig func() (servers, search, hosts []string)
+	// DNSConfigFor is like DNSConfig for the containers of one spec, and takes precedence over it.
+	DNSConfigFor func(appspec.Spec) (servers, search, hosts []string)
 	// JoinNetwork chooses the network for a container of a service, and may wait until it is ready. It
 	// may be nil.
 	JoinNetwork func(ctx context.Context, service string, container *Spec) error
@@ -65,30 +65,30 @@ type Config struct {
 	// ExtractBundle creates a copy of a bundle at dest, unless dest exists, and reports whether some
 	// of it is not readable by everyone. It may be nil if no spec has bundles.
 	ExtractBundle func(ctx context.Context, digest, dest string) (private bool, err error)
-	// WordsDir is the directory for crash logs. If it is empty, none are saved.
-	WordsDir string
+	// CrashLogDir is the directory for crash logs. If it is empty, none are saved.
+	CrashLogDir string
 	// ClusterID returns "" until this node has joined a cluster.
 	ClusterID func() string
 	// CaughtUp returns once the view includes everything that was committed before the call. The
 	// worker changes nothing until then.
 	CaughtUp func(context.Context) error
-	// Reveal decrypts the secrets of a spec. It may be nil if no spec has secrets.
-	Reveal func(appspec.Spec) (appspec.Spec, error)
+	// Unseal decrypts the secrets of a spec. It may be nil if no spec has secrets.
+	Unseal func(appspec.Spec) (appspec.Spec, error)
 	// Image returns the ID of a revision's image in this engine, and waits while it is being
 	// pulled. reason is set if the image cannot be obtained. If Image is nil, the row's image is
 	// used as is.
 	Image func(ctx context.Context, r fsm.Revision) (id, reason string, err error)
-	// Alone reports whether there has been no leader for a while. The worker then restarts exited
-	// containers itself, on the same port, and calls Moved with their new address. Both may be nil.
-	Alone func() bool
-	Moved func(row fsm.Container, addr string)
+	// IsLeaderless reports whether there has been no leader for a while. The worker then restarts exited
+	// containers itself, on the same port, and calls AddrChanged with their new address. Both may be nil.
+	IsLeaderless func() bool
+	AddrChanged  func(row fsm.Container, addr string)
 	// RoutedView returns the state by which this node routes requests. It may be nil, and otherwise
-	// needs Moved: while the worker cannot correct that state, it calls Moved repeatedly, with "" for
+	// needs AddrChanged: while the worker cannot correct that state, it calls that repeatedly, with "" for
 	// a stopped container.
 	RoutedView func() *fsm.State
-	// Spare creates a container with the given name for a later Run of s. It is nil for engines
+	// CreateSpare creates a container with the given name for a later Run of s. It is nil for engines
 	// that do not benefit from this.
-	Spare func(ctx context.Context, name string, s Spec) error
+	CreateSpare func(ctx context.Context, name string, s Spec) error
 	// PinImage creates a container that only keeps an image in use. It may be nil, and otherwise needs Image.
 	PinImage func(ctx context.Context, name, imageID string, labels map[string]string) error
 	// StopAndKeep stops a container without removing it. If it is nil, StopWorkers does nothing.

@@ -5,12 +5,12 @@ import (
 	"orch/fsm/appspec"
 )
 
-// revealCommand returns a command of the sealed spec s with its secrets filled in.
-func (w *Worker) revealCommand(s appspec.Spec, command []string) ([]string, error) {
+// unsealCommand returns a command of the sealed spec s with its secrets filled in.
+func (w *Worker) unsealCommand(s appspec.Spec, command []string) ([]string, error) {
 	if len(s.SecretArgs) == 0 {
 		return command, nil
 	}
-	s, err := w.cfg.Reveal(s)
+	s, err := w.cfg.Unseal(s)
 	if err != nil {
 		return nil, err
 	}
@@ -24,5 +24,5 @@ func (w *Worker) redactSecrets(service, text string) string {
 		return text
 	}
 	sv, _ := w.views.View().Service(service)
-	return sv.RedactSecrets(text, w.cfg.Reveal)
+	return sv.RedactSecrets(text, w.cfg.Unseal)
 }

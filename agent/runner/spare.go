@@ -58,7 +58,7 @@ func withoutSpares(list []Container) (others, spares []Container) {
 // reconcileSpares removes one unneeded spare, or creates one if no other operation is in progress.
 // The caller holds w.mu.
 func (w *Worker) reconcileSpares(ctx context.Context, snap passSnapshot, existing []Container) {
-	if w.cfg.Spare == nil || w.spares.busy.Load() {
+	if w.cfg.CreateSpare == nil || w.spares.busy.Load() {
 		return
 	}
 
@@ -136,5 +136,5 @@ func (w *Worker) createSpare(ctx context.Context, name string, next fsm.Containe
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), spareTimeout)
 	defer cancel()
-	return w.cfg.Spare(ctx, name, spec)
+	return w.cfg.CreateSpare(ctx, name, spec)
 }

@@ -16,7 +16,7 @@ func enableSpares(h *testNode) chan runner.Spec {
 	specs := make(chan runner.Spec, 10)
 	h.edit = func(c *runner.Config) {
 		c.Image = func(context.Context, fsm.Revision) (string, string, error) { return "sha256:1", "", nil }
-		c.Spare = func(ctx context.Context, name string, s runner.Spec) error {
+		c.CreateSpare = func(ctx context.Context, name string, s runner.Spec) error {
 			h.engine.Kill(ctx, name)
 			h.engine.addExternal(runner.Container{Name: name, Labels: s.Labels, State: "created"})
 			specs <- s

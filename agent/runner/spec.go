@@ -56,10 +56,10 @@ func (w *Worker) containerSpec(row fsm.Container, s appspec.Spec, replica int) (
 		out.Hostname = s.HostnameOf(0)
 	}
 
-	if w.cfg.NamesFor != nil {
-		out.DNS, out.Search, out.Hosts = w.cfg.NamesFor(s)
-	} else if w.cfg.Names != nil {
-		out.DNS, out.Search, out.Hosts = w.cfg.Names()
+	if w.cfg.DNSConfigFor != nil {
+		out.DNS, out.Search, out.Hosts = w.cfg.DNSConfigFor(s)
+	} else if w.cfg.DNSConfig != nil {
+		out.DNS, out.Search, out.Hosts = w.cfg.DNSConfig()
 	}
 
 	if s.HasScope(appspec.ScopeReplica) {
@@ -85,10 +85,11 @@ func (w *Worker) containerSpec(row fsm.Container, s appspec.Spec, replica int) (
 	}
 
 	for _, m := range s.Mounts {
-		if !slices.Contains(w.cfg.Allowed, m.Source) {
+		if !slices.Contains(w.cfg.AllowedMounts, m.Source) {
 			return Spec{}, mountNotAllowedError(m.Source)
 		}
-		out.Mounts = append(out.Mounts, Mount{Source: m.Source, Target: m.Target, There: true, ReadOnly: !m.Writable})
+		out.Mounts = append(out.Mounts, Mount{Source: m.Source, Target: m.Target, MustExist: true,
+			ReadOnly: !m.Writable})
 	}
 
 	return out, nil

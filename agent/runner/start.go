@@ -85,7 +85,7 @@ func (w *Worker) prepareSpec(ctx context.Context, row fsm.Container, revision fs
 // prepareSpecAs is prepareSpec for a container that mounts the volumes of another replica.
 func (w *Worker) prepareSpecAs(ctx context.Context, row fsm.Container, revision fsm.Revision, replica int) (spec Spec, err error) {
 	if revision.Spec.HasSecrets() {
-		if revision.Spec, err = w.cfg.Reveal(revision.Spec); err != nil {
+		if revision.Spec, err = w.cfg.Unseal(revision.Spec); err != nil {
 			return spec, err
 		}
 	}

@@ -73,11 +73,11 @@ func (w *Worker) taskOutputPath(k taskKey) string {
 	if k.job != "" {
 		return filepath.Join(w.jobOutputDir(), k.service+"."+k.label())
 	}
-	return filepath.Join(w.cfg.WordsDir, k.service+".before")
+	return filepath.Join(w.cfg.CrashLogDir, k.service+".before")
 }
 
 func (w *Worker) saveTaskOutput(k taskKey, text string) {
-	if w.cfg.WordsDir == "" {
+	if w.cfg.CrashLogDir == "" {
 		return
 	}
 	path := w.taskOutputPath(k)

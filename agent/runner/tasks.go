@@ -263,7 +263,7 @@ func (w *Worker) startCommand(ctx context.Context, k taskKey, revision fsm.Revis
 		Image: revision.Spec.Image, ImageID: revision.ImageID, Build: revision.Build}
 	spec, err := w.prepareSpec(ctx, row, revision)
 	if err == nil {
-		command, err = w.revealCommand(revision.Spec, command)
+		command, err = w.unsealCommand(revision.Spec, command)
 	}
 
 	var started func()

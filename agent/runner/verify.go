@@ -45,7 +45,7 @@ func (w *Worker) verificationSpec(ctx context.Context, row fsm.Container, revisi
 	s.Volumes, s.Mounts = nil, nil
 
 	if s.HasSecrets() {
-		if s, err = w.cfg.Reveal(s); err != nil {
+		if s, err = w.cfg.Unseal(s); err != nil {
 			return spec, err
 		}
 	}

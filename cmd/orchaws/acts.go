@@ -99,7 +99,7 @@ func (d *actsDeployer) run(ctx context.Context) error {
 }
 
 func (d *actsDeployer) reconcile(ctx context.Context) (time.Duration, error) {
-	local, err := d.node.Look(ctx)
+	local, err := d.node.ReadStatus(ctx)
 	if err != nil || local.Cluster == "" || local.Leader != local.Node {
 		return 2 * pollInterval, nil // only the leader deploys; auto-join reports why there is none
 	}

@@ -26,7 +26,7 @@ const backupInitTimeout = 5 * time.Minute
 
 // backupCluster is what backupSetup needs from orchd.
 type backupCluster interface {
-	Look(context.Context) (autojoin.NodeStatus, error)
+	ReadStatus(context.Context) (autojoin.NodeStatus, error)
 	RepositoryStatus(context.Context) (api.RepositoryStatus, error)
 	InitBackups(context.Context, api.BackupInitRequest) (api.BackupInitResult, error)
 }
@@ -59,7 +59,7 @@ func (b *backupSetup) reconcile(ctx context.Context) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, backupInitTimeout)
 	defer cancel()
 
-	local, err := b.node.Look(ctx)
+	local, err := b.node.ReadStatus(ctx)
 	if err != nil || local.Cluster == "" || local.Leader != local.Node {
 		return 2 * pollInterval, nil // auto-join reports why there is no leader
 	}

@@ -21,7 +21,7 @@ type fakeBackupCluster struct {
 	err            error
 }
 
-func (c *fakeBackupCluster) Look(context.Context) (autojoin.NodeStatus, error) {
+func (c *fakeBackupCluster) ReadStatus(context.Context) (autojoin.NodeStatus, error) {
 	return autojoin.NodeStatus{Node: "n1", Leader: "n1", Cluster: c.id}, nil
 }
 
@@ -50,7 +50,7 @@ func TestBackupRepositoryIsSetUpOnceWithOnePassword(t *testing.T) {
 	pass := func(when, id string, settled bool, wantRequests int) {
 		t.Helper()
 		cluster.id = id
-		record, err := json.Marshal(autojoin.Record{Number: 1, Maker: "n1", Cluster: id, Settled: settled})
+		record, err := json.Marshal(autojoin.Record{Number: 1, Creator: "n1", Cluster: id, Settled: settled})
 		must(errors.Join(err, bucket.Replace(t.Context(), 1, record)))
 		if _, err := setup.reconcile(t.Context()); !errors.Is(err, cluster.err) || len(cluster.requests) != wantRequests {
 			t.Fatalf("%s: %d requests, error = %v; want %d, %v", when, len(cluster.requests), err, wantRequests, cluster.err)

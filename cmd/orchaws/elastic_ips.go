@@ -37,11 +37,11 @@ func (c failoverCluster) Nodes(ctx context.Context) (out []failover.Node, isLead
 	for _, n := range nodes {
 		if n.Status != fsm.NodeLeft {
 			out = append(out, failover.Node{
-				ID:     n.ID,
-				Public: failover.ProbeAddress(n.Addr, n.ProxyAddr),
-				To:     []string{n.ID},
-				Goes:   n.Status == fsm.NodeDraining,
-				Dead:   n.Status == fsm.NodeDead,
+				ID:        n.ID,
+				ProbeAddr: failover.ProbeAddress(n.Addr, n.ProxyAddr),
+				Addrs:     []string{n.ID},
+				Leaving:   n.Status == fsm.NodeDraining,
+				Dead:      n.Status == fsm.NodeDead,
 			})
 		}
 	}
@@ -49,8 +49,8 @@ func (c failoverCluster) Nodes(ctx context.Context) (out []failover.Node, isLead
 	return out, err == nil && len(out) > 0, err
 }
 
-// Leads implements failover.Cluster.
-func (c failoverCluster) Leads(ctx context.Context) error {
+// VerifyLeader implements failover.Cluster.
+func (c failoverCluster) VerifyLeader(ctx context.Context) error {
 	_, err := c.Committed(ctx)
 	return err
 }
@@ -62,18 +62,18 @@ type movableAddresses struct {
 	hasSecondary atomic.Bool
 }
 
-func (a *movableAddresses) Points(ctx context.Context) ([]string, error) {
+func (a *movableAddresses) Published(ctx context.Context) ([]string, error) {
 	if !a.hasSecondary.Load() {
 		return nil, nil
 	}
-	return a.Addresses.Points(ctx)
+	return a.Addresses.Published(ctx)
 }
 
-func (a *movableAddresses) Point(ctx context.Context, to []string) (bool, error) {
+func (a *movableAddresses) Publish(ctx context.Context, to []string) (bool, error) {
 	if !a.hasSecondary.Load() {
 		return false, nil
 	}
-	return a.Addresses.Point(ctx, to)
+	return a.Addresses.Publish(ctx, to)
 }
 
 // newMovableAddresses selects the Elastic IPs that are tagged with the name of the auto-join
@@ -90,7 +90,7 @@ func newMovableAddresses(s *settings, instances *aws.Instances) *movableAddresse
 // serve requests.
 func newFailoverUpdater(a *movableAddresses, n *localNode, log *slog.Logger) *failover.Updater {
 	// Moving an address breaks its open connections.
-	return failover.New(failover.Config{Name: "the Elastic IPs", Logger: log, Cuts: true}, failoverCluster{n, &a.hasSecondary}, a)
+	return failover.New(failover.Config{Name: "the Elastic IPs", Logger: log, BreaksConnections: true}, failoverCluster{n, &a.hasSecondary}, a)
 }
 
 // secondaryLookupInterval is how often EC2 is queried for the secondary private address, which may

@@ -101,10 +101,10 @@ func runAutoJoin(ctx context.Context, s *settings, stderr io.Writer) error {
 	defer systemd.Stopping()
 
 	controller := autojoin.New(autojoin.Config{
-		Interval: min(pollInterval, s.Patience/4),
-		Patience: s.Patience,
-		Logger:   log,
-		Say:      systemd.Status,
+		Interval:    min(pollInterval, s.Patience/4),
+		PeerTimeout: s.Patience,
+		Logger:      log,
+		SetStatus:   systemd.Status,
 	}, bucket, node, node, ec2Cloud{instances})
 
 	elasticIPs, acts := newMovableAddresses(s, instances), actsDeployer{settings: s, node: node, bucket: bucket, log: log}
@@ -120,7 +120,7 @@ func runAutoJoin(ctx context.Context, s *settings, stderr io.Writer) error {
 // ec2Cloud gives auto-join the state of the other instances.
 type ec2Cloud struct{ *aws.Instances }
 
-func (ec2Cloud) Answers(ctx context.Context, addr, token string) error {
+func (ec2Cloud) Probe(ctx context.Context, addr, token string) error {
 	return probeNode(ctx, addr, token)
 }
 

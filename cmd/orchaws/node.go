@@ -40,8 +40,8 @@ const (
 	tokenUses     = 64
 )
 
-// Look returns the state of the local node and its cluster, for auto-join.
-func (n *localNode) Look(ctx context.Context) (status autojoin.NodeStatus, err error) {
+// ReadStatus returns the state of the local node and its cluster, for auto-join.
+func (n *localNode) ReadStatus(ctx context.Context) (status autojoin.NodeStatus, err error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 
@@ -90,7 +90,7 @@ func (n *localNode) Invite(ctx context.Context, fresh bool) (autojoin.Invitation
 	} else {
 		t, err = n.JoinToken(ctx)
 	}
-	return autojoin.Invitation{Token: t.Token, Ends: t.Expires, Uses: t.Uses, Key: string(key)}, err
+	return autojoin.Invitation{Token: t.Token, Expires: t.Expires, Uses: t.Uses, Key: string(key)}, err
 }
 
 // Remove removes a node from the cluster, for auto-join.

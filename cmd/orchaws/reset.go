@@ -15,10 +15,10 @@ import (
 // for this process to exit.
 const resetTimeout = 80 * time.Second
 
-// GiveUp implements autojoin.Joiner. It abandons the local cluster by stopping orchd, moving its
+// Abandon implements autojoin.Joiner. It abandons the local cluster by stopping orchd, moving its
 // data aside and starting it again. orchd has no command for this, because users never need to
 // abandon a cluster from its last node.
-func (n *localNode) GiveUp(ctx context.Context) error {
+func (n *localNode) Abandon(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resetTimeout) // cancelling could leave orchd stopped
 	defer cancel()
 	if err := runCommand(ctx, "systemctl", "stop", "orchd.service"); err != nil {

@@ -66,7 +66,7 @@ func (r *restorer) run(ctx context.Context, empty bool, confirm func(string) err
 		return err
 	}
 
-	local, err := r.node.Look(ctx)
+	local, err := r.node.ReadStatus(ctx)
 	if err != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ func (r *restorer) run(ctx context.Context, empty bool, confirm func(string) err
 		return err
 	}
 
-	if resuming := old.Number > 0 && (newest.Cluster == local.Cluster || newest.Maker == local.Node); !resuming {
+	if resuming := old.Number > 0 && (newest.Cluster == local.Cluster || newest.Creator == local.Node); !resuming {
 		if local.Cluster != "" {
 			return fmt.Errorf("this node is already in cluster %s: run 'orchctl snapshot restore FILE' to restore into it", local.Cluster)
 		}
@@ -163,7 +163,7 @@ func (r *restorer) waitForLeader(ctx context.Context) error {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for {
-		local, err := r.node.Look(ctx)
+		local, err := r.node.ReadStatus(ctx)
 		if err == nil && local.Leader != "" {
 			fmt.Fprintf(r.out, "This node is in cluster %s; the other nodes will join automatically.\n", local.Cluster)
 			return nil

@@ -88,8 +88,8 @@ func addProxyFlags(root *cobra.Command, r *agent.ProxyConfig) {
 		"Maximum number of concurrent requests from this node to one container; further requests are queued. "+
 			"A service's max_in_flight can set a lower limit")
 	f.IntVar(&r.MaxQueue, "max-queue", r.MaxQueue, "Maximum number of queued requests per service")
-	f.IntVar(&r.MaxHead, "max-head", r.MaxHead, "Maximum size of a request's header, in bytes")
-	f.IntVar(&r.MaxFields, "max-fields", r.MaxFields, "Maximum number of header fields in a request")
+	f.IntVar(&r.MaxHeaderBytes, "max-head", r.MaxHeaderBytes, "Maximum size of a request's header, in bytes")
+	f.IntVar(&r.MaxHeaderFields, "max-fields", r.MaxHeaderFields, "Maximum number of header fields in a request")
 	f.IntVar(&r.MaxTarget, "max-target", r.MaxTarget, "Maximum length of a request's target (path and query), in bytes")
 	f.IntVar(&r.MinBodyRate, "min-body-rate", r.MinBodyRate,
 		"Minimum rate of a request body in bytes per second, enforced after --min-body-after")
@@ -99,12 +99,12 @@ func addProxyFlags(root *cobra.Command, r *agent.ProxyConfig) {
 	f.DurationVar(&r.PlannedHold, "planned-hold", r.PlannedHold,
 		"How long a request or connection waits for a container that is being replaced, moved or woken as planned")
 	f.DurationVar(&r.DialTimeout, "dial-timeout", r.DialTimeout, "Timeout for connecting to a container")
-	f.DurationVar(&r.HeadTimeout, "head-timeout", r.HeadTimeout, "Timeout for reading a request's header, from its first byte")
+	f.DurationVar(&r.HeaderTimeout, "head-timeout", r.HeaderTimeout, "Timeout for reading a request's header, from its first byte")
 	f.DurationVar(&r.BodyTimeout, "body-timeout", r.BodyTimeout,
 		"How long a client may stall while sending a request body or reading a response")
 	f.DurationVar(&r.IdleTimeout, "idle-timeout", r.IdleTimeout, "How long an idle client connection stays open")
-	f.DurationVar(&r.GoneAfter, "gone-after", r.GoneAfter,
+	f.DurationVar(&r.HalfCloseTimeout, "gone-after", r.HalfCloseTimeout,
 		"How long a container may stay silent after the client half-closes before the request is aborted")
 	f.DurationVar(&r.MinBodyAfter, "min-body-after", r.MinBodyAfter, "Grace period before --min-body-rate is enforced")
-	f.DurationVar(&r.QuietTimeout, "quiet-timeout", r.QuietTimeout, "How long a container may stall in the middle of a response")
+	f.DurationVar(&r.ResponseIdleTimeout, "quiet-timeout", r.ResponseIdleTimeout, "How long a container may stall in the middle of a response")
 }

@@ -82,7 +82,7 @@ func rootCommand(stdout, stderr io.Writer) *cobra.Command {
 
 			handover.WaitForParent()
 			spawner := handover.FindSpawner()
-			if cfg.Relieve && spawner == nil { // the new process must be a child of the service manager
+			if cfg.TakeOver && spawner == nil { // the new process must be a child of the service manager
 				return handover.Spawn(cmd.Context())
 			}
 
@@ -113,7 +113,7 @@ func rootCommand(stdout, stderr io.Writer) *cobra.Command {
 	addNodeFlags(root, &cfg)
 	addProxyFlags(root, &cfg.Requests)
 	root.Flags().StringVar(&level, "log-level", "info", "Minimum log level: debug, info, warn or error")
-	root.Flags().BoolVar(&cfg.Relieve, "relieve", false,
+	root.Flags().BoolVar(&cfg.TakeOver, "relieve", false,
 		"Take over from this node's running orchd, which exits after its last connection closes (for a service manager's reload)")
 	root.Flags().StringVar(&format, "log-format", "text", "Log format: text, json, or journal (for systemd, without timestamps)")
 	root.AddCommand(checkEngineCommand(&cfg, stdout), purgeCommand(&cfg, stdout), resetCommand(&cfg, stdout))
@@ -141,7 +141,7 @@ func runNode(ctx context.Context, cfg agent.Config) error {
 		if err := agent.Run(ctx, cfg); err != nil || !restart || ctx.Err() != nil {
 			return err
 		}
-		cfg.Relieve, cfg.Sockets = false, nil // they were for the first run
+		cfg.TakeOver, cfg.Sockets = false, nil // they were for the first run
 	}
 }
 

@@ -18,7 +18,7 @@ func TestStoredRestoreHintIsNeverAdvised(t *testing.T) {
 	now := s.failAttachedMigration(0)
 	v := *s.View()
 	for _, scope := range []fsm.UserScope{"", "shop"} {
-		v.Trust.People = []fsm.User{{Name: "ci", Projects: scope}}
+		v.Trust.Users = []fsm.User{{Name: "ci", Projects: scope}}
 		advice := FailureAdvice(&v, "shop", now)
 		wantParts(t, "advice", advice, "'orchctl postgres restore --database main --at 2026-05-01T09:59:59Z'")
 		warns := strings.Contains(advice, "a scoped user attached it")

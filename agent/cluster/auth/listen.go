@@ -66,7 +66,7 @@ func (m *Manager) Identify(r *http.Request) api.Identity {
 		}
 	}
 
-	if p, ok := m.state().Trust.User(peer.Person); ok {
+	if p, ok := m.state().Trust.User(peer.User); ok {
 		out.Role, out.Projects = p.Role, p.Projects
 	}
 

@@ -136,10 +136,10 @@ func (m *Manager) GossipKeys() [][]byte {
 // CheckRevoked returns an error if the holder of a valid certificate has lost access.
 func (m *Manager) CheckRevoked(peer pki.Identity) error {
 	v := m.state()
-	if peer.Person != "" {
-		if p, ok := v.Trust.User(peer.Person); !ok || p.Key != peer.Key {
+	if peer.User != "" {
+		if p, ok := v.Trust.User(peer.User); !ok || p.Key != peer.Key {
 			return fmt.Errorf("%w: %s has no access, or a newer bundle was issued: ask an admin to run 'orchctl grant %s --role ROLE', with --project if the user was limited to projects",
-				api.ErrRemoved, peer.Person, peer.Person)
+				api.ErrRemoved, peer.User, peer.User)
 		}
 		return nil
 	}
@@ -226,7 +226,7 @@ func (m *Manager) DialRaft(ctx context.Context, addr, expected string) (net.Conn
 // instead, because it is never renewed and the rotation in progress would invalidate it.
 func (m *Manager) Sign(v *fsm.State, peer pki.Identity, public any, ttl time.Duration) (*x509.Certificate, error) {
 	signer := v.Trust.Signer
-	if n := len(v.Trust.Authorities); peer.Person != "" && n > 0 {
+	if n := len(v.Trust.Authorities); peer.User != "" && n > 0 {
 		signer = v.Trust.Authorities[n-1].Digest
 	}
 	a, ok := v.Trust.Authority(signer)

@@ -120,7 +120,7 @@ func TestAccessFollowsTheState(t *testing.T) {
 	r.mustApply(fsm.SetNodeStatus{ID: "n5", Seen: seen("n5"), Status: fsm.NodeLeft, Revoke: true})
 	r.mustApply(fsm.SetNodeStatus{ID: "n6", Seen: seen("n6"), Status: fsm.NodeDraining})
 	r.mustApply(fsm.SetNodeStatus{ID: "n6", Seen: seen("n6"), Status: fsm.NodeLeft})
-	r.mustApply(fsm.Grant{Person: fsm.User{Name: "bob", Role: fsm.RoleRead, Key: "kb"}})
+	r.mustApply(fsm.Grant{User: fsm.User{Name: "bob", Role: fsm.RoleRead, Key: "kb"}})
 	for name, c := range map[string]struct {
 		who  pki.Identity
 		want error // nil if accepted
@@ -135,9 +135,9 @@ func TestAccessFollowsTheState(t *testing.T) {
 		"one that was removed":             {pki.Identity{Node: "n4", Key: k4}, api.ErrRemoved, api.ErrRemoved},
 		"one removed with containers left": {pki.Identity{Node: "n5", Key: k5}, api.ErrRemoved, api.ErrRemoved},
 		"the same by another name":         {pki.Identity{Node: "n7", Key: k4}, api.ErrRemoved, api.ErrRemoved},
-		"a user":                           {pki.Identity{Person: "bob", Key: "kb"}, nil, nil},
-		"a user with an old bundle":        {pki.Identity{Person: "bob", Key: "ka"}, api.ErrRemoved, api.ErrRemoved},
-		"an unknown user":                  {pki.Identity{Person: "eve", Key: "ke"}, api.ErrRemoved, api.ErrRemoved},
+		"a user":                           {pki.Identity{User: "bob", Key: "kb"}, nil, nil},
+		"a user with an old bundle":        {pki.Identity{User: "bob", Key: "ka"}, api.ErrRemoved, api.ErrRemoved},
+		"an unknown user":                  {pki.Identity{User: "eve", Key: "ke"}, api.ErrRemoved, api.ErrRemoved},
 	} {
 		if err := n1.CheckRevoked(c.who); !errors.Is(err, c.want) || c.want == nil && err != nil {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
@@ -148,7 +148,7 @@ func TestAccessFollowsTheState(t *testing.T) {
 	}
 	// A node that has left rejoins with a new key.
 	r.mustApply(fsm.PutNode{Node: fsm.Node{ID: "n3", Addr: "10.0.0.3", RaftAddr: "10.0.0.3:1", APIAddr: "10.0.0.3:2", Key: "k9"}})
-	if err := n1.CheckRevoked(pki.Identity{Person: "eve"}); !strings.Contains(err.Error(), "--project") {
+	if err := n1.CheckRevoked(pki.Identity{User: "eve"}); !strings.Contains(err.Error(), "--project") {
 		t.Errorf("error = %v, want advice that keeps a scope", err)
 	}
 	if err := n1.CheckRevoked(pki.Identity{Node: "n3", Key: k3}); !errors.Is(err, api.ErrLeft) {
@@ -157,7 +157,7 @@ func TestAccessFollowsTheState(t *testing.T) {
 	if err := n1.checkMember(pki.Identity{Node: "n3", Key: "k9"}); err != nil {
 		t.Error(err)
 	}
-	if err := n1.checkNode(pki.Identity{Person: "bob", Key: "kb"}); err == nil {
+	if err := n1.checkNode(pki.Identity{User: "bob", Key: "kb"}); err == nil {
 		t.Error("a user may connect to Raft")
 	}
 }
@@ -217,9 +217,9 @@ func TestRevokedConnectionsAreClosed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.mustApply(fsm.Grant{Person: fsm.User{Name: "bob", Role: fsm.RoleRead, Key: digestOf(t, key)}})
+	r.mustApply(fsm.Grant{User: fsm.User{Name: "bob", Role: fsm.RoleRead, Key: digestOf(t, key)}})
 	v := r.store.View()
-	cert, err := n1.Sign(v, pki.Identity{Cluster: v.ClusterID, Person: "bob"}, key.Public(), time.Hour)
+	cert, err := n1.Sign(v, pki.Identity{Cluster: v.ClusterID, User: "bob"}, key.Public(), time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}

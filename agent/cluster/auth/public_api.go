@@ -77,7 +77,7 @@ func (l userListener) Accept() (net.Conn, error) {
 
 func (m *Manager) checkPublic(peer pki.Identity) error {
 	switch {
-	case peer.Person == "":
+	case peer.User == "":
 		return errors.New("the HTTPS port serves the API only to users")
 	case !m.state().PublicAPI.Enabled && !m.wasPublic.Load():
 		return errors.New("the API on the HTTPS port is off")

@@ -19,11 +19,11 @@ func TestGossipKeyRotatesAfterANodeLeaves(t *testing.T) {
 	for _, id := range []string{"n1", "n2", "n3"} {
 		r.addNode(id)
 	}
-	x := control.Keys{Now: time.Now().UnixMilli(), Followed: map[string]uint64{}, Fresh: func() (fsm.GossipKey, error) { return NewGossipKey(r.key) }}
+	x := control.Keys{Now: time.Now().UnixMilli(), TrustIndexes: map[string]uint64{}, NewKey: func() (fsm.GossipKey, error) { return NewGossipKey(r.key) }}
 	plan := func() fsm.Command {
 		t.Helper()
 		for _, n := range r.store.View().Nodes {
-			x.Followed[n.ID] = r.store.View().Trust.Index
+			x.TrustIndexes[n.ID] = r.store.View().Trust.Index
 		}
 		c, _, err := x.Plan(r.store.View())
 		if err != nil {
@@ -81,9 +81,9 @@ func TestKeysRotateForThreeYears(t *testing.T) {
 			for range 8 { // the leader, once a second
 				time.Sleep(time.Second)
 				synctest.Wait()
-				x := control.Keys{Now: time.Now().UnixMilli(), Followed: map[string]uint64{}, Fresh: func() (fsm.GossipKey, error) { return NewGossipKey(r.key) }}
+				x := control.Keys{Now: time.Now().UnixMilli(), TrustIndexes: map[string]uint64{}, NewKey: func() (fsm.GossipKey, error) { return NewGossipKey(r.key) }}
 				for _, n := range nodes {
-					x.Followed[n.id], _, _ = n.SyncStatus()
+					x.TrustIndexes[n.id], _, _ = n.SyncStatus()
 				}
 				c, _, err := x.Plan(r.store.View())
 				if err != nil {
@@ -132,7 +132,7 @@ func TestRotationWaitsForEveryNode(t *testing.T) {
 	r := newTestCluster(t)
 	r.addNode("n1")
 	r.addNode("n2")
-	x := control.Keys{Now: time.Now().UnixMilli(), Followed: map[string]uint64{}, Fresh: func() (fsm.GossipKey, error) { return NewGossipKey(r.key) }}
+	x := control.Keys{Now: time.Now().UnixMilli(), TrustIndexes: map[string]uint64{}, NewKey: func() (fsm.GossipKey, error) { return NewGossipKey(r.key) }}
 	plan := func() (fsm.Command, string) {
 		t.Helper()
 		c, waits, err := x.Plan(r.store.View())
@@ -143,7 +143,7 @@ func TestRotationWaitsForEveryNode(t *testing.T) {
 	}
 	all := func() {
 		for _, n := range r.store.View().Nodes {
-			x.Followed[n.ID] = r.store.View().Trust.Index
+			x.TrustIndexes[n.ID] = r.store.View().Trust.Index
 		}
 	}
 	if c, waits := plan(); c != nil || waits != "" {
@@ -157,7 +157,7 @@ func TestRotationWaitsForEveryNode(t *testing.T) {
 	r.mustApply(fsm.AddAuthority{Seen: r.store.View().Trust.Index, Authority: a})
 	n2, _ := r.store.View().Node("n2")
 	r.mustApply(fsm.SetNodeStatus{ID: "n2", Seen: n2.Index, Status: fsm.NodeDead})
-	x.Followed["n1"] = r.store.View().Trust.Index
+	x.TrustIndexes["n1"] = r.store.View().Trust.Index
 	if c, waits := plan(); c != nil || !strings.Contains(waits, "node n2 (dead)") || !strings.Contains(waits, "orchctl node rm") {
 		t.Errorf("n2 is behind: %+v, %q", c, waits)
 	}

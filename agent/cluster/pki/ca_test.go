@@ -114,7 +114,7 @@ func TestInvalidRequestsAndIdentitiesAreRejected(t *testing.T) {
 	}
 	for _, identity := range []Identity{
 		{}, {Cluster: cluster}, {Cluster: cluster, Node: "../x"}, {Cluster: "x", Node: "n1"},
-		{Cluster: cluster, Node: "a", Person: "b"}, {Cluster: cluster, Person: "a?role=admin"},
+		{Cluster: cluster, Node: "a", User: "b"}, {Cluster: cluster, User: "a?role=admin"},
 	} {
 		if _, err := newCA(t, cluster).Sign(identity, key.Public(), time.Now(), NodeCertLifetime); err == nil {
 			t.Errorf("invalid identity %+v was signed", identity)

@@ -23,7 +23,7 @@ type echoServer struct {
 }
 
 func (s *echoServer) check(id Identity) error {
-	if g := s.removed.Load(); g != nil && *g == id.Node+id.Person {
+	if g := s.removed.Load(); g != nil && *g == id.Node+id.User {
 		return errors.New("it was removed")
 	}
 	return nil
@@ -111,7 +111,7 @@ func TestHandshakeAdmitsOnlyClusterCertificates(t *testing.T) {
 	}{
 		{"a node", clientConfig(n2, "n1"), true},
 		{"a node, to any node", clientConfig(n2, ""), true},
-		{"a user", clientConfig(issueCredentials(t, ca, Identity{Cluster: cluster, Person: "ada"}, now), ""), true},
+		{"a user", clientConfig(issueCredentials(t, ca, Identity{Cluster: cluster, User: "ada"}, now), ""), true},
 		{"a node, to the wrong node", clientConfig(n2, "n3"), false},
 		{
 			"an expired certificate",
@@ -136,7 +136,7 @@ func TestHandshakeAdmitsOnlyClusterCertificates(t *testing.T) {
 			t.Errorf("%s: unexpected result: err = %v", c.name, err)
 		}
 	}
-	userServer := startEchoServer(t, issueCredentials(t, ca, Identity{Cluster: cluster, Person: "ada"}, now), false)
+	userServer := startEchoServer(t, issueCredentials(t, ca, Identity{Cluster: cluster, User: "ada"}, now), false)
 	if _, err := userServer.dialAndEcho(t, clientConfig(n2, "")); err == nil {
 		t.Error("a user certificate was accepted as a node's")
 	}
@@ -311,7 +311,7 @@ func TestJoiningNodeVerifiesCluster(t *testing.T) {
 	if err := join(ca, slowClock); !errors.Is(err, ErrUntrusted) || !strings.Contains(err.Error(), "set the clock") {
 		t.Errorf("a clock a day behind: %v", err)
 	}
-	impostor := startEchoServer(t, issueCredentials(t, ca, Identity{Cluster: cluster, Person: "eve"}, time.Now()), true)
+	impostor := startEchoServer(t, issueCredentials(t, ca, Identity{Cluster: cluster, User: "eve"}, time.Now()), true)
 	k, err := NewToken(Digest(ca.Cert))
 	if err != nil {
 		t.Fatal(err)

@@ -29,20 +29,20 @@ var ErrIdentity = errors.New("certificate has no valid cluster identity")
 // name is anonymous: the peer has only proven that it holds a key.
 type Identity struct {
 	Cluster string
-	Node    string // at most one of Node and Person (the user name) is set
-	Person  string
+	Node    string // at most one of Node and User is set
+	User    string
 	Key     string // digest of the public key, see KeyDigest
 }
 
 // Anonymous reports whether only the peer's key is known.
-func (i Identity) Anonymous() bool { return i.Node == "" && i.Person == "" }
+func (i Identity) Anonymous() bool { return i.Node == "" && i.User == "" }
 
 func (i Identity) String() string {
 	switch {
 	case i.Node != "":
 		return "node " + i.Node
-	case i.Person != "":
-		return i.Person
+	case i.User != "":
+		return i.User
 	}
 	return "an anonymous client"
 }
@@ -62,9 +62,9 @@ func ValidName(name string) bool { return nameRE.MatchString(name) }
 func (i Identity) uri() (*url.URL, error) {
 	kind, name := "node", i.Node
 	if name == "" {
-		kind, name = "person", i.Person
+		kind, name = "person", i.User
 	}
-	isAmbiguous := i.Node != "" && i.Person != ""
+	isAmbiguous := i.Node != "" && i.User != ""
 	if !clusterRE.MatchString(i.Cluster) || !ValidName(name) || isAmbiguous {
 		return nil, fmt.Errorf("%w: cluster %q, %s %q", ErrIdentity, i.Cluster, kind, name)
 	}
@@ -92,7 +92,7 @@ func IdentityOf(c *x509.Certificate) (Identity, error) {
 	case "node":
 		id.Node = name
 	case "person":
-		id.Person = name
+		id.User = name
 	}
 
 	// Accept only the canonical form, without a query, port or escapes.

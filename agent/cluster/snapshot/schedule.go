@@ -15,8 +15,8 @@ import (
 
 // Source is the node whose state is backed up.
 type Source interface {
-	// Leads reports whether this node is the leader, and so responsible for backups.
-	Leads() bool
+	// IsLeader reports whether this node is the leader, and so responsible for backups.
+	IsLeader() bool
 	// View returns a state that includes everything committed before the call. It waits if
 	// necessary, because a new leader may not have applied all entries yet.
 	View(ctx context.Context) (*fsm.State, error)
@@ -87,7 +87,7 @@ func (s *Schedule) Run(ctx context.Context) error {
 		case <-tick.C:
 		}
 
-		if !s.source.Leads() {
+		if !s.source.IsLeader() {
 			s.recordResult(time.Time{}, nil)
 			retryAt = time.Time{}
 			continue

@@ -294,7 +294,7 @@ type fakeSource struct {
 	v        *fsm.State
 }
 
-func (s *fakeSource) Leads() bool                              { return s.isLeader.Load() }
+func (s *fakeSource) IsLeader() bool                           { return s.isLeader.Load() }
 func (s *fakeSource) View(context.Context) (*fsm.State, error) { return s.v, nil }
 
 func listSnapshots(t *testing.T, dir string) []string {

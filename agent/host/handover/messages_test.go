@@ -14,12 +14,12 @@ import (
 
 // The next release reads these messages when it takes over.
 func TestMessagesKeepTheirReleasedFormat(t *testing.T) {
-	table := proxy.Table{Index: 7, Away: true, Names: &proxy.TLSMaterial{}, Services: []proxy.Service{{
+	table := proxy.Table{Index: 7, Unavailable: true, TLS: &proxy.TLSMaterial{}, Services: []proxy.Service{{
 		Name: "acts", Routes: []string{"/"}, Mode: "leased", HealthPath: "/h", HealthHost: "x", HealthTimeout: 1, StripPrefix: true, ExposeInternal: true, DebugHeaders: true,
 		Uncounted: []string{"/u"}, MaxBody: 2, Timeout: 3,
 		Rows: []proxy.Row{{Number: 1, Generation: 2, Node: "n1", Addr: "a", Direct: true, HealthPath: "/i", HealthHost: "y", Draining: true}},
 	}}}
-	later := proxy.Table{Index: 8, Services: []proxy.Service{{Name: "db", TCP: true, CountAll: true, Page: "<p>", Headers: []proxy.Header{{Name: "a", Value: "b"}}, Redirects: []proxy.Redirect{{From: "/c", To: "/d"}}, Inside: netip.MustParseAddr("169.254.32.2"), Rows: []proxy.Row{{Number: 1, HTTP2: true}}}}}
+	later := proxy.Table{Index: 8, Services: []proxy.Service{{Name: "db", TCP: true, CountAll: true, Page: "<p>", Headers: []proxy.Header{{Name: "a", Value: "b"}}, Redirects: []proxy.Redirect{{From: "/c", To: "/d"}}, DiscoveryAddr: netip.MustParseAddr("169.254.32.2"), Rows: []proxy.Row{{Number: 1, HTTP2: true}}}}}
 	restricted := proxy.Table{Index: 9, Services: []proxy.Service{{
 		Name: "shop", CountBuilds: true, Rows: []proxy.Row{{Number: 1, Build: 2}}, Compress: true, StickyKeys: [][]byte{{1, 2, 3}},
 		Allow: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), {}}, BasicAuth: map[string]string{"bob": "!"}, RateLimit: proxy.RateLimit{Requests: 4, Per: 5},

@@ -31,13 +31,13 @@ func (s *Store) scheduleCompletion(image fsm.KeptImage, t *imageTask) {
 		return
 	}
 	t.completing = s.startWorker(func() {
-		err := s.downloadMissingLayers(s.cfg.Life, image, id)
+		err := s.downloadMissingLayers(s.cfg.Lifetime, image, id)
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		t.completing = false
 		if err == nil {
 			t.completeID = id
-		} else if s.cfg.Life.Err() == nil {
+		} else if s.cfg.Lifetime.Err() == nil {
 			t.nextCompletion = time.Now().Add(completionRetryDelay)
 			s.log.Warn("image runs on this node but cannot be exported to other nodes yet", "image", image.Name, "key", image.Key, "reason", err)
 		}

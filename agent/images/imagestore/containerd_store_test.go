@@ -49,7 +49,7 @@ func newIdleStore(t *testing.T, e removingEngine) (*Store, *fakeCluster, *bytes.
 	mustPropose(t, c, fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel})
 	mustPropose(t, c, fsm.PutNode{Node: fsm.Node{ID: "n1", Addr: "n1", APIAddr: "n1", RaftAddr: "n1"}})
 	return New(Config{
-		Node: "n1", Life: t.Context(), Repository: func() string { return "orch/c1" }, Logger: slog.New(slog.NewTextHandler(log, nil)),
+		Node: "n1", Lifetime: t.Context(), Repository: func() string { return "orch/c1" }, Logger: slog.New(slog.NewTextHandler(log, nil)),
 		ContainerdStore: func() bool { return true },
 	}, c, c, e, e, e), c, log
 }

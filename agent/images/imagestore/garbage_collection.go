@@ -28,7 +28,7 @@ const (
 // removes images that only old revisions use, oldest first and one per pass. An image that a
 // container uses, or that has another tag, is kept.
 func (s *Store) collectGarbage(ctx context.Context, v *fsm.State, now time.Time) {
-	if s.cfg.Programs || now.Sub(s.lastCollection) < checkInterval || !s.cfg.Settled() {
+	if s.cfg.ProcessEngine || now.Sub(s.lastCollection) < checkInterval || !s.cfg.Settled() {
 		return
 	}
 
@@ -83,7 +83,7 @@ func (s *Store) notePreviewTags(v *fsm.State) {
 	for _, i := range v.Images {
 		if len(i.Pushed) > 0 || slices.ContainsFunc(i.ProjectNames, func(n fsm.ProjectImageName) bool { return !v.IsPreview(n.Project) }) {
 			s.previewTags.Delete(s.localName(i.Key))
-		} else if len(i.ProjectNames) > 0 && !s.cfg.Programs {
+		} else if len(i.ProjectNames) > 0 && !s.cfg.ProcessEngine {
 			s.previewTags.Store(s.localName(i.Key), true)
 		}
 	}
@@ -181,7 +181,7 @@ func (s *Store) checkDiskSpace(now time.Time) string {
 		if inodes := disk.ReadInodes(dir); inodes.Low() {
 			lowDisk = fmt.Sprintf("only %d of %d inodes free on the disk of %s", inodes.Free, inodes.Total, dir)
 		}
-		free, total, err := s.cfg.Room(dir)
+		free, total, err := s.cfg.DiskSpace(dir)
 		if err == nil && free < lowDiskThreshold && free < total/10 { // errors are ignored because the engine may be remote
 			lowDisk = fmt.Sprintf("only %s of %s free on the disk of %s",
 				units.HumanSize(float64(free)), units.HumanSize(float64(total)), dir)

@@ -14,7 +14,7 @@ func TestLowInodesAreReportedAndStopTransfers(t *testing.T) {
 		full        bool
 	}{{5, 400, true}, {200, 400, false}, {0, 0, false}} {
 		dir := testutil.DiskWithInodes(t, c.free, c.total)
-		s := &Store{cfg: Config{Room: diskSpace, Disks: func() []string { return []string{dir} }}}
+		s := &Store{cfg: Config{DiskSpace: diskSpace, Disks: func() []string { return []string{dir} }}}
 		if reason := s.checkDiskSpace(time.Now()); strings.Contains(reason, "inodes free") != c.full {
 			t.Errorf("%+v: reason = %q", c, reason)
 		}

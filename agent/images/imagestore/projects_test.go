@@ -76,7 +76,7 @@ func TestAbortedUploadNeverHasTheTagOfADigest(t *testing.T) {
 			t.Errorf("the digest leads to %+v, %v; want no image", found, err)
 		}
 	}}
-	s = New(Config{Node: "n1", Dir: t.TempDir(), Life: t.Context(), Room: backend.diskSpace, Repository: func() string { return "orch/c1" },
+	s = New(Config{Node: "n1", Dir: t.TempDir(), Lifetime: t.Context(), DiskSpace: backend.diskSpace, Repository: func() string { return "orch/c1" },
 		Logger: slog.New(slog.DiscardHandler)}, c, c, engine, backend, backend)
 	o := Offer{Name: "app:1", Key: "1:d16e", Layers: []string{digestOf(lowerLayer)}, Platform: "linux/arm64", Size: 10}
 	if _, err := s.PrepareUpload(ctx, o, nil); err != nil {

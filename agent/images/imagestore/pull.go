@@ -56,7 +56,7 @@ func (s *Store) registryNames(image fsm.KeptImage) (names []string) {
 // findLocal looks up an image in the engine, and gives it orch's tag if it needs that.
 func (s *Store) findLocal(ctx context.Context, image fsm.KeptImage) (LocalImage, error) {
 	found, name, err := s.lookUpLocal(ctx, image)
-	if err != nil || found.ID == "" || s.cfg.Programs {
+	if err != nil || found.ID == "" || s.cfg.ProcessEngine {
 		return found, err
 	}
 	// The containerd store deletes an image when the next build takes its only tag. A project's
@@ -70,7 +70,7 @@ func (s *Store) findLocal(ctx context.Context, image fsm.KeptImage) (LocalImage,
 
 // lookUpLocal tries every name that an image may have in the engine, and also returns the one that it has.
 func (s *Store) lookUpLocal(ctx context.Context, image fsm.KeptImage) (LocalImage, string, error) {
-	if s.cfg.Programs {
+	if s.cfg.ProcessEngine {
 		found, err := s.engine.Image(ctx, image.Name)
 		return found, image.Name, err
 	}
@@ -129,7 +129,7 @@ func (s *Store) findOrFetch(ctx context.Context, image fsm.KeptImage, report fun
 	if found.ID != "" {
 		return found, "", nil
 	}
-	if s.cfg.Programs {
+	if s.cfg.ProcessEngine {
 		return found, "", fmt.Errorf("no executable is configured for image %s on %s: set one with --process-image", image.Name, s.cfg.Node)
 	}
 
@@ -267,14 +267,14 @@ func (s *Store) nodeWithoutReport(image fsm.KeptImage) (node string, found bool)
 // fetchFromPeer loads an image from another node. Only the layers that are missing here are
 // transferred.
 func (s *Store) fetchFromPeer(ctx context.Context, node string, image fsm.KeptImage, progress func(done, total int64)) error {
-	remote, err := s.peers.About(ctx, node, image.Key)
+	remote, err := s.peers.Inspect(ctx, node, image.Key)
 	if err != nil {
 		return err
 	}
 	if localPlatform, err := s.engine.Platform(ctx); err != nil || !platformMatches(remote.Platform, localPlatform) {
 		return errors.Join(err, fmt.Errorf("%w: the image is built for %s, but node %s is %s: build it for both platforms and push it to a registry", errPlatformMismatch, remote.Platform, s.cfg.Node, localPlatform))
 	}
-	have, err := s.engine.Stack(ctx, remote.Layers)
+	have, err := s.engine.CountBaseLayers(ctx, remote.Layers)
 	if err != nil {
 		return err
 	}

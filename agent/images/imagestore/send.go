@@ -14,7 +14,7 @@ var ErrImageNotFound = errors.New("this node does not have the image")
 // findByKey returns this node's copy of an image in the cluster state.
 func (s *Store) findByKey(ctx context.Context, key string) (LocalImage, error) {
 	image, kept := s.views.View().Image(key)
-	if !kept || s.cfg.Programs {
+	if !kept || s.cfg.ProcessEngine {
 		return LocalImage{}, fmt.Errorf("%w: %s", ErrImageNotFound, key)
 	}
 	found, err := s.findLocal(ctx, image)
@@ -24,8 +24,8 @@ func (s *Store) findByKey(ctx context.Context, key string) (LocalImage, error) {
 	return found, err
 }
 
-// About describes the image that this node has under key.
-func (s *Store) About(ctx context.Context, key string) (LocalImage, error) {
+// Inspect describes the image that this node has under key.
+func (s *Store) Inspect(ctx context.Context, key string) (LocalImage, error) {
 	return s.findByKey(ctx, key)
 }
 
@@ -56,7 +56,7 @@ func (s *Store) Send(ctx context.Context, key string, skip int, w io.Writer) err
 		// The save is shared, so it must outlive the request that triggered it.
 		started := s.startWorker(func() {
 			defer entry.release()
-			s.saveToCache(s.cfg.Life, entry, found)
+			s.saveToCache(s.cfg.Lifetime, entry, found)
 		})
 		s.mu.Unlock()
 

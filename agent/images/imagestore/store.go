@@ -56,8 +56,8 @@ type Config struct {
 	Settled func() bool
 	// Disks returns a directory on each disk that stores images.
 	Disks func() []string
-	// Room returns the free and total bytes of a directory's disk. If it is nil, statfs is used.
-	Room func(dir string) (free, total int64, err error)
+	// DiskSpace returns the free and total bytes of a directory's disk. If it is nil, statfs is used.
+	DiskSpace func(dir string) (free, total int64, err error)
 	// ContainerdStore reports whether the engine uses the containerd image store; nil means no.
 	ContainerdStore func() bool
 	// Download writes an image from its registry as an archive. It is needed with that store.
@@ -69,12 +69,12 @@ type Config struct {
 	Receive func(ctx context.Context, names []string, transfer func() error) error
 	// Sync writes the engine's images and tags to disk; it may be nil.
 	Sync func() error
-	// Programs is set for the process engine, which runs executables instead of images and cannot
+	// ProcessEngine is set for the process engine, which runs executables instead of images and cannot
 	// fetch them.
-	Programs bool
-	// Life is canceled when the node stops. It is the context for work that outlives a request.
-	Life   context.Context
-	Logger *slog.Logger
+	ProcessEngine bool
+	// Lifetime is canceled when the node stops. It is the context for work that outlives a request.
+	Lifetime context.Context
+	Logger   *slog.Logger
 }
 
 // Views provides the latest cluster state and notifies subscribers of changes.
@@ -112,9 +112,9 @@ type Engine interface {
 type ImageTransferer interface {
 	Save(ctx context.Context, name string) (io.ReadCloser, error)
 	Load(ctx context.Context, archive io.Reader) error
-	// Stack returns how many of the layers, counted from the lowest, can be omitted from an
+	// CountBaseLayers returns how many of the layers, counted from the lowest, can be omitted from an
 	// archive.
-	Stack(ctx context.Context, layers []string) (int, error)
+	CountBaseLayers(ctx context.Context, layers []string) (int, error)
 	Platform(ctx context.Context) (string, error)
 }
 
@@ -127,8 +127,8 @@ type Registry interface {
 
 // Peers fetches images from other nodes.
 type Peers interface {
-	// About describes the image that a node has under key.
-	About(ctx context.Context, node, key string) (LocalImage, error)
+	// Inspect describes the image that a node has under key.
+	Inspect(ctx context.Context, node, key string) (LocalImage, error)
 	// Fetch streams that image as an archive, omitting the given number of lowest layers.
 	Fetch(ctx context.Context, node, key string, without int) (io.ReadCloser, error)
 }
@@ -186,8 +186,8 @@ type imageTask struct {
 
 // New returns a Store. It starts nothing until Run is called.
 func New(cfg Config, views Views, propose Proposer, engine Engine, registry Registry, peers Peers) *Store {
-	if cfg.Room == nil {
-		cfg.Room = diskSpace
+	if cfg.DiskSpace == nil {
+		cfg.DiskSpace = diskSpace
 	}
 	if cfg.Receive == nil {
 		cfg.Receive = func(_ context.Context, _ []string, transfer func() error) error { return transfer() }
@@ -217,11 +217,11 @@ func (s *Store) Run(ctx context.Context) error {
 	defer cancel()
 
 	s.work.Go(func() { s.runChecks(ctx) })
-	for ctx.Err() == nil && s.cfg.Life.Err() == nil {
+	for ctx.Err() == nil && s.cfg.Lifetime.Err() == nil {
 		timer := time.NewTimer(s.reconcile(ctx))
 		select {
 		case <-ctx.Done():
-		case <-s.cfg.Life.Done():
+		case <-s.cfg.Lifetime.Done():
 		case <-changes:
 		case <-s.wakeup:
 		case <-timer.C:
@@ -305,7 +305,7 @@ func (s *Store) ensureTask(image fsm.KeptImage) *imageTask {
 	isDue := !time.Now().Before(t.nextAttempt)
 	hasNewSource := t.id == "" && holders > t.holders
 	if !t.busy && (isDue || hasNewSource) {
-		t.busy, t.holders = s.startWorker(func() { s.runTask(s.cfg.Life, image, t) }), holders
+		t.busy, t.holders = s.startWorker(func() { s.runTask(s.cfg.Lifetime, image, t) }), holders
 	}
 	return t
 }
@@ -313,7 +313,7 @@ func (s *Store) ensureTask(image fsm.KeptImage) *imageTask {
 // startWorker runs f in a goroutine that Run waits for. It returns false if the store is stopping.
 // The caller must hold s.mu.
 func (s *Store) startWorker(f func()) bool {
-	if s.closed || s.cfg.Life.Err() != nil {
+	if s.closed || s.cfg.Lifetime.Err() != nil {
 		return false
 	}
 	s.work.Go(f)

@@ -102,8 +102,8 @@ func (f *fakeBackend) Names(_ context.Context, repository string) (names []strin
 func (f *fakeBackend) Save(context.Context, string) (io.ReadCloser, error) {
 	return io.NopCloser(bytes.NewReader(f.saved)), nil
 }
-func (f *fakeBackend) Stack(context.Context, []string) (int, error) { return 1, nil }
-func (f *fakeBackend) Platform(context.Context) (string, error)     { return "linux/arm64", nil }
+func (f *fakeBackend) CountBaseLayers(context.Context, []string) (int, error) { return 1, nil }
+func (f *fakeBackend) Platform(context.Context) (string, error)               { return "linux/arm64", nil }
 func (f *fakeBackend) Load(_ context.Context, r io.Reader) error {
 	b, err := io.ReadAll(r)
 	name, fingerprint, _ := strings.Cut(string(b), " ")
@@ -122,7 +122,7 @@ func (f *fakeBackend) Pull(ctx context.Context, name, digest string, progress fu
 	f.addImage(f.Pinned(name, digest), LocalImage{ID: "pulled", Digest: digest})
 	return nil
 }
-func (f *fakeBackend) About(context.Context, string, string) (LocalImage, error) {
+func (f *fakeBackend) Inspect(context.Context, string, string) (LocalImage, error) {
 	return LocalImage{Platform: cmp.Or(f.peerPlatform, "linux/arm64/v8"), Size: 10}, nil
 }
 func (f *fakeBackend) Fetch(_ context.Context, node, key string, skip int) (io.ReadCloser, error) {
@@ -154,7 +154,7 @@ func withRunningStore(t *testing.T, backend *fakeBackend, put fsm.PutService, f 
 			backend.images = map[string]LocalImage{}
 		}
 		ctx, cancel := context.WithCancel(t.Context())
-		s := New(Config{Node: "n1", Dir: dir, Life: ctx, Settled: func() bool { return true }, Disks: func() []string { return []string{"/"} }, Room: backend.diskSpace, Repository: func() string { return "orch/c1" }, Logger: slog.New(slog.DiscardHandler)},
+		s := New(Config{Node: "n1", Dir: dir, Lifetime: ctx, Settled: func() bool { return true }, Disks: func() []string { return []string{"/"} }, DiskSpace: backend.diskSpace, Repository: func() string { return "orch/c1" }, Logger: slog.New(slog.DiscardHandler)},
 			c, c, backend, backend, backend)
 		done := make(chan error)
 		go func() { done <- s.Run(t.Context()) }() // returns when the node stops

@@ -60,11 +60,11 @@ type Machine struct {
 
 // Machine returns this node's platform and how many of the lowest layers it has.
 func (s *Store) Machine(ctx context.Context, layers []string) (m Machine, err error) {
-	if s.cfg.Programs {
+	if s.cfg.ProcessEngine {
 		return m, fmt.Errorf("%w: node %s uses the process engine, which does not support images", ErrUploadRejected, s.cfg.Node)
 	}
 	if m.Platform, err = s.engine.Platform(ctx); err == nil {
-		m.Layers, err = s.engine.Stack(ctx, layers)
+		m.Layers, err = s.engine.CountBaseLayers(ctx, layers)
 	}
 	return m, err
 }
@@ -168,7 +168,7 @@ func (s *Store) UploadLayer(key, layer string, from, size int64, r io.Reader) er
 	if entry.hasLayer(layer) {
 		return nil
 	}
-	if free, _, err := s.cfg.Room(entry.dir); err != nil || size-from > free-diskReserve {
+	if free, _, err := s.cfg.DiskSpace(entry.dir); err != nil || size-from > free-diskReserve {
 		return errors.Join(err, fmt.Errorf("%w: not enough disk space for a layer of %d bytes on %s", ErrUploadRejected, size, s.cfg.Node))
 	}
 
@@ -258,7 +258,7 @@ func (s *Store) FinishUpload(ctx context.Context, o Offer, config []byte) error 
 // a registry digest with the same digits has the same tag. If the engine finishes an aborted load, the
 // garbage collection removes the temporary tag.
 func (s *Store) loadUpload(ctx context.Context, entry *cacheEntry, o Offer) error {
-	have, err := s.engine.Stack(ctx, o.Layers)
+	have, err := s.engine.CountBaseLayers(ctx, o.Layers)
 	if err != nil {
 		return err
 	}
@@ -273,7 +273,7 @@ func (s *Store) loadUpload(ctx context.Context, entry *cacheEntry, o Offer) erro
 	r, w := io.Pipe()
 	go func() { w.CloseWithError(entry.writeArchive(ctx, w, temporary, o.Layers, have)) }()
 	s.loadingUploads.Store(temporary, o.Key)
-	err = s.load(s.cfg.Life, temporary, r) // the engine would finish a canceled load, after the sync
+	err = s.load(s.cfg.Lifetime, temporary, r) // the engine would finish a canceled load, after the sync
 	s.loadingUploads.Delete(temporary)
 	r.CloseWithError(err) // unblocks the writer if the engine stopped reading early
 	if err := cmp.Or(err, ctx.Err()); err != nil {

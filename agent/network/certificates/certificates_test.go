@@ -68,9 +68,9 @@ func TestProxyGetsTheStoredCertificates(t *testing.T) {
 	foreign := ownCertificate(t, c, "other.example")
 	foreign.Names = []string{"foreign.example"}
 	apply(foreign)
-	apply(fsm.BeginOrder{Name: "www.example", Tries: 1, Token: "tok", Answer: "tok.thumb"})
+	apply(fsm.BeginOrder{Name: "www.example", Tries: 1, Token: "tok", KeyAuthorization: "tok.thumb"})
 	material := c.ProxyCertificates(v)
-	if len(material.Certificates) != 1 || !material.Certificates[0].Own || material.Certificates[0].PrivateKey == nil || material.Answers["tok"] != "tok.thumb" {
+	if len(material.Certificates) != 1 || !material.Certificates[0].Uploaded || material.Certificates[0].PrivateKey == nil || material.KeyAuthorizations["tok"] != "tok.thumb" {
 		t.Fatalf("TLS configuration = %+v, want one own certificate and the challenge", material)
 	}
 	key := material.Certificates[0].PrivateKey
@@ -78,7 +78,7 @@ func TestProxyGetsTheStoredCertificates(t *testing.T) {
 		t.Error("an unchanged state gave a new configuration")
 	}
 	apply(fsm.EndOrder{Name: "www.example", RetryAt: 1, Reason: "refused"})
-	if next := c.ProxyCertificates(v); next == material || len(next.Answers) != 0 || next.Certificates[0].PrivateKey != key {
+	if next := c.ProxyCertificates(v); next == material || len(next.KeyAuthorizations) != 0 || next.Certificates[0].PrivateKey != key {
 		t.Errorf("after the order = %+v, want no challenge and the cached key", next)
 	}
 }
@@ -95,9 +95,10 @@ func TestStatusReportsCertificateProblems(t *testing.T) {
 			{Names: []string{"a.example"}, Reason: "no such host", RetryAt: at(time.Hour), TriedAt: at(0)},
 			{Names: []string{"b.example"}, Pair: fsm.KeyPair{From: at(-60 * day), Until: at(30 * day)}},
 			{Names: []string{"c.example"}, Pair: fsm.KeyPair{From: at(-80 * day), Until: at(10 * day)}, Reason: "refused"},
-			{Names: []string{"fresh.example"}, Own: true, Pair: fsm.KeyPair{From: at(-day), Until: at(6 * day)}},
+			{Names: []string{"fresh.example"}, Uploaded: true, Pair: fsm.KeyPair{From: at(-day), Until: at(6 * day)}},
 			{Names: []string{"gone.example"}, Reason: "no such host"}, // no service uses it
-			{Names: []string{"old.example"}, Own: true, Pair: fsm.KeyPair{From: at(-80 * day), Until: at(10 * day)}},
+			{Names: []string{"old.example"}, Uploaded: true,
+				Pair: fsm.KeyPair{From: at(-80 * day), Until: at(10 * day)}},
 		},
 	}
 	withoutACME := *v

@@ -21,7 +21,7 @@ func (c *Service) ChainWarning(files [][]byte) string {
 func (c *Service) CheckChain(x fsm.Certificate) error { return checkStoredChain(x, time.Now()) }
 
 func checkStoredChain(x fsm.Certificate, now time.Time) error {
-	if !x.Own {
+	if !x.Uploaded {
 		return nil
 	}
 	chain, err := x509.ParseCertificates(x.Pair.Chain)

@@ -55,11 +55,11 @@ func (c *Service) ProxyCertificates(v *fsm.State) *proxy.TLSMaterial {
 		known = old.results
 	}
 
-	next.material = &proxy.TLSMaterial{Answers: map[string]string{}}
+	next.material = &proxy.TLSMaterial{KeyAuthorizations: map[string]string{}}
 	next.results = map[pairID]loadResult{}
 	for _, x := range next.rows {
 		if x.Token != "" {
-			next.material.Answers[x.Token] = x.Answer
+			next.material.KeyAuthorizations[x.Token] = x.KeyAuthorization
 		}
 		c.load(next, known, x)
 		c.load(next, known, fsm.Certificate{Names: x.Names, Pair: x.Fallback})
@@ -87,12 +87,12 @@ func (c *Service) load(l *loadedCertificates, known map[pairID]loadResult, x fsm
 	l.results[id] = result
 
 	if result.err != nil {
-		failure := api.LoadFailure{Names: x.Names, Own: x.Own, Reason: result.err.Error(), Since: result.at}
+		failure := api.LoadFailure{Names: x.Names, Uploaded: x.Uploaded, Reason: result.err.Error(), Since: result.at}
 		l.failures = append(l.failures, failure)
 		return
 	}
 	l.material.Certificates = append(l.material.Certificates,
-		proxy.Certificate{Names: x.Names, Own: x.Own, Priority: x.Priority, Certificate: result.pair})
+		proxy.Certificate{Names: x.Names, Uploaded: x.Uploaded, Priority: x.Priority, Certificate: result.pair})
 }
 
 // loadFailures returns the stored certificates that the proxy has not been given.

@@ -132,8 +132,8 @@ func TestUploadOfAnACMECertificateCountsAsUploaded(t *testing.T) {
 	c, v := newTestCertificateService()
 	put := ownCertificate(t, c, "shop.test")
 	for _, own := range []bool{false, true} {
-		v.Certificates = []fsm.Certificate{{Names: put.Names, Own: own, Pair: put.Pair}}
-		if got := c.ProxyCertificates(v).Certificates[0].Own; got != own {
+		v.Certificates = []fsm.Certificate{{Names: put.Names, Uploaded: own, Pair: put.Pair}}
+		if got := c.ProxyCertificates(v).Certificates[0].Uploaded; got != own {
 			t.Errorf("own = %t, want %t", got, own)
 		}
 	}
@@ -259,7 +259,7 @@ func TestExpiredCertificateFileIsReportedWhileItIsServed(t *testing.T) {
 	}
 
 	upload(t, c, v, issue(t, "shop.test", nil))
-	r.Listener.Proxy.SetTable(proxy.Table{Names: c.ProxyCertificates(v)})
+	r.Listener.Proxy.SetTable(proxy.Table{TLS: c.ProxyCertificates(v)})
 	if got := r.Impairments(); len(got) != 0 {
 		t.Errorf("after an upload for its name: impairments = %+v, want none", got)
 	}

@@ -28,7 +28,7 @@ func Impairments(v *fsm.State, now time.Time) (out []api.Impairment) {
 			what := "no certificate for " + name
 			if until.After(now) {
 				what = fmt.Sprintf("the certificate for %s expires at %s and could not be renewed", name, until.Format(time.DateTime))
-			} else if c.Own {
+			} else if c.Uploaded {
 				what = "no replacement for your own certificate for " + name
 			}
 
@@ -51,7 +51,7 @@ func Impairments(v *fsm.State, now time.Time) (out []api.Impairment) {
 				Meaning: "upload it again with 'orchctl cert put fullchain.pem privkey.pem'"})
 		}
 
-		if c.Own && now.UnixMilli() > c.Pair.ExpiringAt() && !hasReplacement(v, c, now.UnixMilli()) {
+		if c.Uploaded && now.UnixMilli() > c.Pair.ExpiringAt() && !hasReplacement(v, c, now.UnixMilli()) {
 			out = append(out, api.Impairment{What: "https", Subject: name + "/own",
 				Reason:  fmt.Sprintf("your own certificate for %s %s", name, describeExpiry(c.Pair, now)),
 				Since:   time.UnixMilli(c.Pair.ExpiringAt()),

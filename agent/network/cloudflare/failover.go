@@ -67,16 +67,16 @@ func (t *failoverTarget) Nodes(context.Context) (out []failover.Node, isLeader b
 	}
 	for _, n := range members(v) {
 		out = append(out, failover.Node{
-			ID: n.ID, Public: failover.ProbeAddress(n.Addr, n.ProxyAddr), To: []string{n.ID}, Goes: n.Leaving(), Dead: n.Status == fsm.NodeDead,
+			ID: n.ID, ProbeAddr: failover.ProbeAddress(n.Addr, n.ProxyAddr), Addrs: []string{n.ID}, Leaving: n.Leaving(), Dead: n.Status == fsm.NodeDead,
 		})
 	}
 	return out, true, nil
 }
 
-func (t *failoverTarget) Leads(ctx context.Context) error { return t.cfg.Barrier(ctx) }
+func (t *failoverTarget) VerifyLeader(ctx context.Context) error { return t.cfg.Barrier(ctx) }
 
-// Points counts a node without known records as published, so that a login does not withdraw it.
-func (t *failoverTarget) Points(ctx context.Context) (nodes []string, err error) {
+// Published counts a node without known records as published, so that a login does not withdraw it.
+func (t *failoverTarget) Published(ctx context.Context) (nodes []string, err error) {
 	v := t.cfg.State()
 	if !t.cfg.IsLeader() {
 		return nil, t.checkAccess(ctx, v.DNS.Login)
@@ -107,8 +107,8 @@ func (t *failoverTarget) checkAccess(ctx context.Context, l fsm.DNSLogin) error 
 	return err
 }
 
-// Point reads the zones again after each change, so that the state shows what Cloudflare has.
-func (t *failoverTarget) Point(ctx context.Context, serving []string) (changed bool, err error) {
+// Publish reads the zones again after each change, so that the state shows what Cloudflare has.
+func (t *failoverTarget) Publish(ctx context.Context, serving []string) (changed bool, err error) {
 	v := t.cfg.State()
 	owners := t.findOwners(ctx, v)
 	for round, again := 0, true; again && round < maxRounds; round++ {

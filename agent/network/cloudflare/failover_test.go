@@ -32,7 +32,7 @@ func TestRecordsReturnUnchangedUnderAnotherLeader(t *testing.T) {
 	c.expect("a.test", ip1, ip2, "2001:db8::1")
 	c.expect("*.b.test", floating, ip2, foreign)
 	c.expect("n3.b.test", ip3, foreign)
-	if nodes, err := c.newLeader().Points(t.Context()); err != nil || !slices.Equal(nodes, []string{"n1", "n2"}) {
+	if nodes, err := c.newLeader().Published(t.Context()); err != nil || !slices.Equal(nodes, []string{"n1", "n2"}) {
 		t.Errorf("published = %v, %v; want n1 and n2", nodes, err)
 	}
 	index := c.state.Applied
@@ -100,7 +100,7 @@ func TestNothingIsDeletedBeforeItIsCommitted(t *testing.T) {
 	c.add("a.test", true, ip1, ip2)
 	before := c.dump()
 	c.deposed = true
-	_, err := c.newLeader().Point(t.Context(), []string{"n1"})
+	_, err := c.newLeader().Publish(t.Context(), []string{"n1"})
 	expectError(t, err, "leadership lost")
 	c.expect("a.test", ip1, ip2)
 
@@ -112,7 +112,7 @@ func TestNothingIsDeletedBeforeItIsCommitted(t *testing.T) {
 		}
 		return c.deposed
 	}
-	_, err = c.newLeader().Point(t.Context(), []string{"n1"})
+	_, err = c.newLeader().Publish(t.Context(), []string{"n1"})
 	expectError(t, err, "status 502")
 	c.expect("a.test", ip1)
 	c.deposed, c.intercept = false, nil
@@ -133,7 +133,7 @@ func TestLateDeletionLosesNoRecord(t *testing.T) {
 			}
 			return late != nil
 		}
-		_, err := c.newLeader().Point(t.Context(), []string{"n1"})
+		_, err := c.newLeader().Publish(t.Context(), []string{"n1"})
 		expectError(t, err, "status 504")
 		c.intercept = nil
 		c.point(serving...)
@@ -151,7 +151,7 @@ func TestTooManyRecordsAreReportedBeforeAnOutage(t *testing.T) {
 	for i := range 250 {
 		c.add(fmt.Sprintf("h%d.a.test", i), false, ip1, ip2)
 	}
-	_, err := c.newLeader().Point(t.Context(), []string{"n1", "n2"})
+	_, err := c.newLeader().Publish(t.Context(), []string{"n1", "n2"})
 	expectError(t, err, "500 DNS records")
 }
 
@@ -172,7 +172,7 @@ func TestPassThatTimesOutIsReported(t *testing.T) {
 	c := newTestCluster(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 0)
 	defer cancel()
-	if _, err := c.newLeader().Point(ctx, []string{"n1"}); err == nil || c.state.DNS.Problem == "" {
+	if _, err := c.newLeader().Publish(ctx, []string{"n1"}); err == nil || c.state.DNS.Problem == "" {
 		t.Errorf("error = %v, problem = %q; want both", err, c.state.DNS.Problem)
 	}
 }
@@ -183,7 +183,7 @@ func TestFailingZoneKeepsItsRecordsAndBlocksNoOther(t *testing.T) {
 	c.add("b.test", false, ip1, ip2)
 	c.point("n1")
 	c.intercept = func(_ http.ResponseWriter, r *http.Request) bool { return strings.Contains(r.URL.Path, "a.test") } // an empty body
-	_, err := c.newLeader().Point(t.Context(), []string{"n1", "n2"})
+	_, err := c.newLeader().Publish(t.Context(), []string{"n1", "n2"})
 	if expectError(t, err, "zone a.test"); c.state.DNS.Problem == "" {
 		t.Error("the state has no problem")
 	}
@@ -202,7 +202,7 @@ func TestRateLimitPausesAllRequests(t *testing.T) {
 		leader := c.newLeader()
 		c.api.BlockedUntil, c.api.Requests = time.Now().Add(95*time.Second), 0
 		for range 10 {
-			if _, err := leader.Point(t.Context(), []string{"n1"}); err == nil {
+			if _, err := leader.Publish(t.Context(), []string{"n1"}); err == nil {
 				t.Error("a pass succeeded despite the rate limit")
 			}
 			time.Sleep(retryDelay)
@@ -210,7 +210,7 @@ func TestRateLimitPausesAllRequests(t *testing.T) {
 		if c.api.Requests > 2 || !strings.Contains(c.state.DNS.Problem, "rate limit") {
 			t.Errorf("%d requests and problem %q, want one request per zone at most, and the rate limit", c.api.Requests, c.state.DNS.Problem)
 		}
-		if _, err := leader.Point(t.Context(), []string{"n1"}); err != nil {
+		if _, err := leader.Publish(t.Context(), []string{"n1"}); err != nil {
 			t.Error(err)
 		}
 		c.expect("a.test", ip1)

@@ -96,7 +96,7 @@ func (c *testCluster) newLeader() *failoverTarget {
 // point makes a new leader publish the nodes.
 func (c *testCluster) point(nodes ...string) {
 	c.t.Helper()
-	if _, err := c.newLeader().Point(c.t.Context(), nodes); err != nil {
+	if _, err := c.newLeader().Publish(c.t.Context(), nodes); err != nil {
 		c.t.Fatal(err)
 	}
 }

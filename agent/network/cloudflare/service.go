@@ -69,7 +69,7 @@ type Service struct {
 func New(cfg Config) *Service {
 	s := &Service{cfg: cfg, transport: http.DefaultTransport, activeTXT: map[string]bool{}}
 	t := &failoverTarget{Service: s}
-	s.updater = failover.New(failover.Config{Name: provider, Logger: cfg.Logger, Pause: failbackDelay, Retry: retryDelay, Timeout: passTimeout}, t, t)
+	s.updater = failover.New(failover.Config{Name: provider, Logger: cfg.Logger, HoldDown: failbackDelay, Retry: retryDelay, Timeout: passTimeout}, t, t)
 	return s
 }
 

@@ -38,7 +38,7 @@ func newNamespace(t *testing.T) func(f func()) {
 // openIn acquires a block in a namespace, and holds it until Close or the end of the test.
 func openIn(t *testing.T, namespace func(func()), dataDir string, log slog.Handler) (d *Discovery) {
 	t.Helper()
-	namespace(func() { d = Open(Config{Folder: dataDir, Logger: slog.New(log)}) })
+	namespace(func() { d = Open(Config{Dir: dataDir, Logger: slog.New(log)}) })
 	t.Cleanup(d.Close)
 	if reason, _ := d.State(); reason != "" {
 		t.Fatal(reason)

@@ -42,19 +42,19 @@ type Service struct {
 
 // Config configures service discovery on one node.
 type Config struct {
-	Folder   string // data directory, which stores the block number
-	Bridge   string // bridge interface of this host's containers; default docker0
-	Public   string // address for public ports; empty means all addresses
-	Covered  int    // port that the proxy already serves on all addresses, including these; 0 means none
-	Services func() []Service
+	Dir          string // data directory, which stores the block number
+	Bridge       string // bridge interface of this host's containers; default docker0
+	Public       string // address for public ports; empty means all addresses
+	WildcardPort int    // port that the proxy already serves on all addresses, including these; 0 means none
+	Services     func() []Service
 	// Changed returns a channel that is signaled when the result of Services may have changed, and
 	// a function that unsubscribes.
 	Changed func() (<-chan struct{}, func())
 	// Serve takes over a listener for a service. An empty service means the routes of all services.
 	Serve func(ctx context.Context, l net.Listener, service string) error
-	// Answer serves DNS until ctx is done, using Find and Allows.
-	Answer func(ctx context.Context, packets net.PacketConn, stream net.Listener) error
-	Logger *slog.Logger
+	// ServeDNS serves DNS until ctx is done, using Find and Allows.
+	ServeDNS func(ctx context.Context, packets net.PacketConn, stream net.Listener) error
+	Logger   *slog.Logger
 
 	// Published returns the published ports. It may be nil.
 	Published func() []PublishedPort
@@ -90,7 +90,7 @@ type Discovery struct {
 func Open(cfg Config) *Discovery {
 	cfg.Bridge = cmp.Or(cfg.Bridge, "docker0")
 	d := &Discovery{cfg: cfg, peers: &localPeers{bridge: cfg.Bridge, onProjectNetwork: cfg.OnProjectNetwork}, faults: map[string]string{}}
-	b, err := acquireBlock(cfg.Folder)
+	b, err := acquireBlock(cfg.Dir)
 	if err != nil {
 		d.setFault("", err)
 		return d

@@ -58,7 +58,7 @@ func startNode(t *testing.T, dataDir string, services ...Service) (node *testNod
 	node = &testNode{services: services, changed: make(chan struct{}, 1)}
 	var served sync.WaitGroup
 	node.Discovery = Open(Config{
-		Folder: dataDir, Public: "127.0.0.1", Services: node.listServices, Changed: func() (<-chan struct{}, func()) { return node.changed, func() {} },
+		Dir: dataDir, Public: "127.0.0.1", Services: node.listServices, Changed: func() (<-chan struct{}, func()) { return node.changed, func() {} },
 		Serve: func(ctx context.Context, l net.Listener, service string) error {
 			server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				w.Header().Set("Connection", "close")
@@ -68,7 +68,7 @@ func startNode(t *testing.T, dataDir string, services ...Service) (node *testNod
 			served.Go(func() { server.Serve(l) })
 			return nil
 		},
-		Answer: func(ctx context.Context, _ net.PacketConn, _ net.Listener) error {
+		ServeDNS: func(ctx context.Context, _ net.PacketConn, _ net.Listener) error {
 			<-ctx.Done()
 			return nil
 		},

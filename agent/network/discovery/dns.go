@@ -37,7 +37,7 @@ func (d *Discovery) serveDNS(ctx context.Context, addr string) error {
 	}
 	defer stream.Close()
 	d.setFault(dnsFaultKey, nil)
-	return d.cfg.Answer(ctx, packets, filteredListener{stream.(*net.TCPListener), d.peers.contains})
+	return d.cfg.ServeDNS(ctx, packets, filteredListener{stream.(*net.TCPListener), d.peers.contains})
 }
 
 // Find returns the address of the named service.

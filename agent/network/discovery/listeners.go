@@ -179,7 +179,7 @@ func (d *Discovery) needsListener(port int) bool {
 	if d.cfg.IsDeferred != nil && d.cfg.IsDeferred(port) {
 		return false
 	}
-	return port != d.cfg.Covered // the proxy's wildcard listener identifies the service by local address
+	return port != d.cfg.WildcardPort // the proxy's wildcard listener identifies the service by local address
 }
 
 // listen opens the listener for ep. During a handover, the next process listens on the same address

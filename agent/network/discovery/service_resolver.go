@@ -129,7 +129,7 @@ func (d *Discovery) serveResolver(ctx context.Context, r serviceResolver) error 
 	}
 	defer packets.Close()
 	if r.udpOnly {
-		addr = net.JoinHostPort(r.addr.String(), "0") // Config.Answer needs a listener, even an unused one
+		addr = net.JoinHostPort(r.addr.String(), "0") // Config.ServeDNS needs a listener, even an unused one
 	}
 	stream, err := reusePort.Listen(ctx, "tcp", addr)
 	if err != nil {
@@ -137,5 +137,5 @@ func (d *Discovery) serveResolver(ctx context.Context, r serviceResolver) error 
 	}
 	defer stream.Close()
 	d.setFault(r.faultKey(), nil)
-	return d.cfg.Answer(ctx, packets, filteredListener{stream.(*net.TCPListener), d.peers.contains})
+	return d.cfg.ServeDNS(ctx, packets, filteredListener{stream.(*net.TCPListener), d.peers.contains})
 }

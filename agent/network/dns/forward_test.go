@@ -40,7 +40,7 @@ func startForwarder(t *testing.T, handler dns.HandlerFunc, networks ...string) s
 	if err := os.WriteFile(conf, []byte("nameserver "+resolver+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	return startServer(t, &Server{Zone: "orch", May: netip.Addr.IsLoopback, Conf: ResolvConf{Files: []string{conf}}})
+	return startServer(t, &Server{Zone: "orch", Allows: netip.Addr.IsLoopback, Conf: ResolvConf{Files: []string{conf}}})
 }
 
 // exchangeSized returns the reply to q, and its size on the wire.
@@ -135,7 +135,7 @@ func TestLargeQueryIsForwarded(t *testing.T) {
 
 func TestOwnReplyForTheLongestNameFits(t *testing.T) {
 	addr := startServer(t, &Server{
-		Zone: "orch", May: netip.Addr.IsLoopback,
+		Zone: "orch", Allows: netip.Addr.IsLoopback,
 		FindFor: func(client netip.Addr, _ string) (netip.Addr, bool) { return client, true },
 	})
 	name := strings.Repeat(strings.Repeat("a", 61)+".", 4) + "orch."

@@ -13,7 +13,8 @@ import (
 func TestQueriesOfALocalOnlyClientAreNotForwarded(t *testing.T) {
 	var localOnly atomic.Bool
 	addr := startServer(t, &Server{
-		Zone: "orch", May: netip.Addr.IsLoopback, Conf: ResolvConf{Files: []string{filepath.Join(t.TempDir(), "none")}},
+		Zone: "orch", Allows: netip.Addr.IsLoopback,
+		Conf:      ResolvConf{Files: []string{filepath.Join(t.TempDir(), "none")}},
 		FindFor:   func(client netip.Addr, name string) (netip.Addr, bool) { return client, name == "db" },
 		LocalOnly: func(client netip.Addr) bool { return client.IsLoopback() && localOnly.Load() },
 	})

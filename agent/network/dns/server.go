@@ -20,8 +20,8 @@ type Server struct {
 	// FindFor is like Find for one client, and takes precedence over it. It is also asked for the
 	// addresses of names outside the zone, which are forwarded unless it finds them.
 	FindFor func(client netip.Addr, name string) (a netip.Addr, found bool)
-	// May reports whether a client is allowed to send queries.
-	May func(netip.Addr) bool
+	// Allows reports whether a client is allowed to send queries.
+	Allows func(netip.Addr) bool
 	// LocalOnly reports whether a client's queries are never forwarded. It may be nil.
 	LocalOnly func(netip.Addr) bool
 	Conf      ResolvConf
@@ -63,7 +63,7 @@ func (s *Server) Serve(ctx context.Context, packets net.PacketConn, stream net.L
 // handleQuery responds to one query.
 func (s *Server) handleQuery(ctx context.Context, w dns.ResponseWriter, q *dns.Msg) {
 	from, err := netip.ParseAddrPort(w.RemoteAddr().String())
-	if err != nil || !s.May(from.Addr()) || len(q.Question) != 1 {
+	if err != nil || !s.Allows(from.Addr()) || len(q.Question) != 1 {
 		w.Close()
 		return
 	}

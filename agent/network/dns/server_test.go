@@ -79,7 +79,7 @@ func TestServerResolvesZoneAndForwardsOtherQueries(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := &Server{
-		Zone: "orch", Conf: ResolvConf{[]string{conf, conf}, self}, May: netip.Addr.IsLoopback,
+		Zone: "orch", Conf: ResolvConf{[]string{conf, conf}, self}, Allows: netip.Addr.IsLoopback,
 		Find: func(name string) (netip.Addr, bool) {
 			return netip.MustParseAddr("169.254.32.2"), name == "users"
 		},
@@ -109,7 +109,8 @@ func TestServerResolvesZoneAndForwardsOtherQueries(t *testing.T) {
 		!slices.Equal(search, []string{"orch", "example.com"}) {
 		t.Errorf("ForContainer = %q, %q, want this server and both search domains", servers, search)
 	}
-	noResolvers := startServer(t, &Server{Zone: "orch", May: s.May, Conf: ResolvConf{Files: []string{conf + ".gone"}}})
+	noResolvers := startServer(t, &Server{Zone: "orch", Allows: s.Allows,
+		Conf: ResolvConf{Files: []string{conf + ".gone"}}})
 	if reply := query(t, noResolvers, "udp", "shop.example.com.", dns.TypeA); reply.Rcode != dns.RcodeServerFailure {
 		t.Errorf("without resolvers: reply = %v, want SERVFAIL", reply)
 	}
@@ -117,7 +118,7 @@ func TestServerResolvesZoneAndForwardsOtherQueries(t *testing.T) {
 
 // TestServerIgnoresDisallowedClients checks that the server is not an open resolver.
 func TestServerIgnoresDisallowedClients(t *testing.T) {
-	addr := startServer(t, &Server{Zone: "orch", May: func(netip.Addr) bool { return false }})
+	addr := startServer(t, &Server{Zone: "orch", Allows: func(netip.Addr) bool { return false }})
 	c := dns.Client{Net: "tcp"}
 	if reply, _, err := c.Exchange(new(dns.Msg).SetQuestion("users.orch.", dns.TypeA), addr); err == nil {
 		t.Errorf("reply = %v, want none", reply)
@@ -126,7 +127,7 @@ func TestServerIgnoresDisallowedClients(t *testing.T) {
 
 func TestServerResolvesNamesOutsideTheZoneForSomeClients(t *testing.T) {
 	addr := startServer(t, &Server{
-		Zone: "orch", May: netip.Addr.IsLoopback, Conf: ResolvConf{Files: []string{filepath.Join(t.TempDir(), "missing")}},
+		Zone: "orch", Allows: netip.Addr.IsLoopback, Conf: ResolvConf{Files: []string{filepath.Join(t.TempDir(), "missing")}},
 		FindFor: func(client netip.Addr, name string) (netip.Addr, bool) {
 			return client, slices.Contains([]string{"my_db", "db.example.com", "localhost"}, name)
 		},

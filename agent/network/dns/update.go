@@ -53,8 +53,8 @@ func CheckKey(file string) error {
 	return err
 }
 
-// Points returns the name's current addresses according to the authoritative server.
-func (n *Name) Points(ctx context.Context) ([]string, error) {
+// Published returns the name's current addresses according to the authoritative server.
+func (n *Name) Published(ctx context.Context) ([]string, error) {
 	var addrs []string
 	for _, rrtype := range addressTypes {
 		records, err := n.lookupRecords(ctx, rrtype)
@@ -69,9 +69,9 @@ func (n *Name) Points(ctx context.Context) ([]string, error) {
 // rrsetChange holds the current and the desired records of one type.
 type rrsetChange struct{ have, want []dns.RR }
 
-// Point sets the name's addresses to exactly addrs. If addrs has no address of a family, that
+// Publish sets the name's addresses to exactly addrs. If addrs has no address of a family, that
 // family's records are kept, so that its clients can still resolve the name.
-func (n *Name) Point(ctx context.Context, addrs []string) (changed bool, err error) {
+func (n *Name) Publish(ctx context.Context, addrs []string) (changed bool, err error) {
 	var changes []rrsetChange
 	for _, rrtype := range addressTypes {
 		want, err := n.desiredRecords(addrs, rrtype)

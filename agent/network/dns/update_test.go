@@ -20,7 +20,7 @@ func TestUpdateSetsAddressesAndDetectsConflicts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := n.Points(t.Context()); err != nil || len(got) != 0 {
+	if got, err := n.Published(t.Context()); err != nil || len(got) != 0 {
 		t.Fatalf("before the name exists: Points = %q, %v, want none", got, err)
 	}
 	for _, c := range []struct {
@@ -33,7 +33,7 @@ func TestUpdateSetsAddressesAndDetectsConflicts(t *testing.T) {
 		{[]string{"127.0.0.9"}, []string{"127.0.0.9", "::1"}, true},
 		{nil, []string{"127.0.0.9", "::1"}, false},
 	} {
-		changed, err := n.Point(t.Context(), c.to)
+		changed, err := n.Publish(t.Context(), c.to)
 		got, rerr := d.Resolver().LookupHost(t.Context(), "acts.example.com")
 		slices.Sort(got)
 		if err != nil || rerr != nil || changed != c.changed || !slices.Equal(got, c.want) {
@@ -84,7 +84,8 @@ func TestUpdateErrorsSuggestFix(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err = n.Point(t.Context(), []string{"127.0.0.2"}); err == nil || !strings.Contains(err.Error(), c.want) {
+		if _, err = n.Publish(t.Context(), []string{"127.0.0.2"}); err == nil ||
+			!strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: err = %v, want %q", c.name, err, c.want)
 		}
 	}

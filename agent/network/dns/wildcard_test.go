@@ -20,14 +20,14 @@ func TestNameIsCreatedBelowWildcard(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got, err := n.Points(t.Context()); err != nil || len(got) > 0 {
+			if got, err := n.Published(t.Context()); err != nil || len(got) > 0 {
 				t.Errorf("before the name exists: Points = %q, %v, want none", got, err)
 			}
 			for _, want := range [][]string{{"127.0.0.2", "::1"}, {"127.0.0.7", "::1"}, {"127.0.0.3", "::1"}} {
-				if changed, err := n.Point(t.Context(), want); err != nil || !changed {
+				if changed, err := n.Publish(t.Context(), want); err != nil || !changed {
 					t.Fatalf("Point(%q) = %t, %v, want a change", want, changed, err)
 				}
-				if got, err := n.Points(t.Context()); err != nil || !slices.Equal(got, want) {
+				if got, err := n.Published(t.Context()); err != nil || !slices.Equal(got, want) {
 					t.Errorf("Points = %q, %v, want %q", got, err, want)
 				}
 			}

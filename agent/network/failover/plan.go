@@ -7,12 +7,12 @@ import (
 
 // Node describes a cluster node, based on the cluster state and on what the node reports.
 type Node struct {
-	ID     string
-	Public string // host:port at which to probe whether it accepts requests
-	// To holds the addresses to publish for the node. It is empty while they are unknown.
-	To []string
-	// Goes is true if the node is leaving or drained.
-	Goes bool
+	ID        string
+	ProbeAddr string // host:port at which to probe whether it accepts requests
+	// Addrs holds the addresses to publish for the node. It is empty while they are unknown.
+	Addrs []string
+	// Leaving is true if the node is leaving or drained.
+	Leaving bool
 	// Dead is true if the cluster considers the node dead. A dead node is not published again until
 	// that changes.
 	Dead bool
@@ -65,7 +65,7 @@ func (o observation) shouldPublish(cutsConns bool) bool {
 // undecided reports whether decisions must wait because the node's addresses are not known yet.
 func (o observation) undecided() bool {
 	switch {
-	case len(o.To) > 0 || o.state == stateLeaving:
+	case len(o.Addrs) > 0 || o.state == stateLeaving:
 		return false
 	case o.state == stateUnreachable:
 		return !o.Dead && o.duration < unreachableGrace

@@ -10,11 +10,11 @@ import (
 func TestSelectNodes(t *testing.T) {
 	n := func(id string, state nodeState, duration time.Duration, published bool) observation {
 		return observation{
-			Node: Node{ID: id, To: []string{id}}, state: state, duration: duration, published: published,
+			Node: Node{ID: id, Addrs: []string{id}}, state: state, duration: duration, published: published,
 			holdDown: 5 * time.Second,
 		}
 	}
-	unknown := func(o observation) observation { o.To = nil; return o }
+	unknown := func(o observation) observation { o.Addrs = nil; return o }
 	dead := func(o observation) observation { o.Dead = true; return o }
 	a, b := n("a", stateServing, time.Minute, true), n("b", stateServing, time.Minute, true)
 	for _, c := range []struct {
@@ -72,7 +72,7 @@ func TestSelectionAlwaysIncludesServingNode(t *testing.T) {
 		for id := range 3 {
 			x := i >> (5 * id)
 			o := observation{
-				Node: Node{ID: fmt.Sprint(id), To: []string{"x"}, Dead: i>>15 == 1}, state: states[x&3],
+				Node: Node{ID: fmt.Sprint(id), Addrs: []string{"x"}, Dead: i>>15 == 1}, state: states[x&3],
 				duration: times[(x>>2)%3], published: x>>4&1 == 1, holdDown: time.Second,
 			}
 			anyServing = anyServing || o.state == stateServing

@@ -25,7 +25,7 @@ func (u *Updater) observe(ctx context.Context, nodes []Node) []observation {
 	states := make([]nodeState, len(nodes))
 	var wg sync.WaitGroup
 	for i, n := range nodes {
-		wg.Go(func() { states[i] = u.probe(ctx, n.Public) })
+		wg.Go(func() { states[i] = u.probe(ctx, n.ProbeAddr) })
 	}
 	wg.Wait()
 
@@ -34,13 +34,13 @@ func (u *Updater) observe(ctx context.Context, nodes []Node) []observation {
 	out := make([]observation, len(nodes))
 	for i, n := range nodes {
 		state := states[i]
-		if state == stateServing && n.Goes {
+		if state == stateServing && n.Leaving {
 			state = stateLeaving
 		}
 
 		history, known := u.history[n.ID]
 		if !known {
-			history.holdDown = u.cfg.Pause
+			history.holdDown = u.cfg.HoldDown
 		}
 		if !known || history.state != state {
 			history.state, history.since = state, now
@@ -89,7 +89,7 @@ func (u *Updater) setPublished(id string, published bool) {
 	case time.Since(history.republishedAt) < stablePeriod:
 		history.holdDown = min(2*history.holdDown, maxHoldDown)
 	default:
-		history.holdDown = u.cfg.Pause
+		history.holdDown = u.cfg.HoldDown
 	}
 	history.published, history.withdrawn = published, history.withdrawn || !published
 	u.history[id] = history

@@ -23,28 +23,28 @@ type Cluster interface {
 	// Nodes returns the nodes that have not left, and whether this node is the leader and should
 	// act.
 	Nodes(ctx context.Context) (nodes []Node, isLeader bool, err error)
-	// Leads confirms with the other nodes that this node is still the leader.
-	Leads(ctx context.Context) error
+	// VerifyLeader confirms with the other nodes that this node is still the leader.
+	VerifyLeader(ctx context.Context) error
 }
 
 // Target is the DNS name or set of addresses through which clients find the nodes.
 type Target interface {
-	// Points returns the published addresses, in the form of Node.To.
-	Points(ctx context.Context) ([]string, error)
-	// Point publishes exactly the given addresses, and reports whether that changed anything.
-	Point(ctx context.Context, to []string) (changed bool, err error)
+	// Published returns the published addresses, in the form of Node.Addrs.
+	Published(ctx context.Context) ([]string, error)
+	// Publish sets exactly the given addresses, and reports whether that changed anything.
+	Publish(ctx context.Context, to []string) (changed bool, err error)
 }
 
 // Config configures an Updater.
 type Config struct {
 	Name   string // name of the target, for logs
 	Logger *slog.Logger
-	// Pause is the hold-down time: how long a recovered node must be serving before it is published
+	// HoldDown is how long a recovered node must be serving before it is published
 	// again. It grows for a flapping node.
-	Pause time.Duration
-	// Cuts is true if withdrawing a node breaks its connections. A leaving node then stays
+	HoldDown time.Duration
+	// BreaksConnections is true if withdrawing a node breaks its connections. A leaving node then stays
 	// published until it is gone.
-	Cuts bool
+	BreaksConnections bool
 	// Retry and Timeout, if set, replace the delay after a failure and the time limit of an update.
 	Retry, Timeout time.Duration
 }
@@ -138,7 +138,7 @@ func (u *Updater) reconcile(ctx context.Context) error {
 		}
 	}
 
-	selected := selectNodes(observations, u.cfg.Cuts)
+	selected := selectNodes(observations, u.cfg.BreaksConnections)
 	addrs := addressesOf(observations, selected)
 	if len(addrs) == 0 || slices.Equal(addrs, u.lastWritten) {
 		return nil
@@ -156,7 +156,7 @@ func (u *Updater) checkAccess(ctx context.Context) error {
 	u.lastRead = time.Now()
 	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
-	_, err := u.target.Points(ctx)
+	_, err := u.target.Published(ctx)
 	return err
 }
 
@@ -164,14 +164,14 @@ func (u *Updater) checkAccess(ctx context.Context) error {
 func (u *Updater) readTarget(ctx context.Context, observations []observation) error {
 	ctx, cancel := context.WithTimeout(ctx, targetTimeout)
 	defer cancel()
-	current, err := u.target.Points(ctx)
+	current, err := u.target.Published(ctx)
 	if err != nil {
 		return err
 	}
 	u.lastWritten, u.lastRead = nil, time.Now()
 	for i := range observations {
 		o := &observations[i]
-		o.published = slices.ContainsFunc(o.To, func(addr string) bool { return slices.Contains(current, addr) })
+		o.published = slices.ContainsFunc(o.Addrs, func(addr string) bool { return slices.Contains(current, addr) })
 		history := u.history[o.ID]
 		history.published = o.published
 		u.history[o.ID] = history
@@ -183,11 +183,11 @@ func (u *Updater) writeTarget(ctx context.Context, observations []observation, s
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(u.cfg.Timeout, targetTimeout))
 	defer cancel()
 
-	if u.cluster.Leads(ctx) != nil { // the new leader will do it
+	if u.cluster.VerifyLeader(ctx) != nil { // the new leader will do it
 		return errSkipped
 	}
 
-	changed, err := u.target.Point(ctx, addrs)
+	changed, err := u.target.Publish(ctx, addrs)
 	if err != nil {
 		u.lastWritten = nil // the update may have been applied, or part of it
 		return err
@@ -214,7 +214,7 @@ func (u *Updater) writeTarget(ctx context.Context, observations []observation, s
 func addressesOf(observations []observation, selected []string) (addrs []string) {
 	for _, o := range observations {
 		if slices.Contains(selected, o.ID) {
-			addrs = append(addrs, o.To...)
+			addrs = append(addrs, o.Addrs...)
 		}
 	}
 	slices.Sort(addrs)

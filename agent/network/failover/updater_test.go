@@ -26,18 +26,18 @@ type fakeCluster struct {
 
 func (c *fakeCluster) Nodes(context.Context) ([]Node, bool, error) { return c.nodes, c.isLeader, nil }
 
-func (c *fakeCluster) Leads(context.Context) error {
+func (c *fakeCluster) VerifyLeader(context.Context) error {
 	if c.partitioned {
 		return errors.New("leadership lost")
 	}
 	return nil
 }
 
-func (c *fakeCluster) Points(context.Context) ([]string, error) {
+func (c *fakeCluster) Published(context.Context) ([]string, error) {
 	return slices.Clone(c.published), c.fault
 }
 
-func (c *fakeCluster) Point(_ context.Context, to []string) (bool, error) {
+func (c *fakeCluster) Publish(_ context.Context, to []string) (bool, error) {
 	if c.fault != nil {
 		return false, c.fault
 	}
@@ -51,10 +51,10 @@ func withUpdater(t *testing.T, do func(cluster *fakeCluster, updater *Updater)) 
 	synctest.Test(t, func(t *testing.T) {
 		cluster := &fakeCluster{states: map[string]nodeState{}, isLeader: true}
 		for _, id := range []string{"a", "b", "c"} {
-			cluster.nodes = append(cluster.nodes, Node{ID: id, Public: id, To: []string{id}})
+			cluster.nodes = append(cluster.nodes, Node{ID: id, ProbeAddr: id, Addrs: []string{id}})
 			cluster.states[id], cluster.published = stateServing, append(cluster.published, id)
 		}
-		cluster.updater = New(Config{Name: "x", Logger: slog.New(slog.DiscardHandler), Pause: 5 * time.Second}, cluster, cluster)
+		cluster.updater = New(Config{Name: "x", Logger: slog.New(slog.DiscardHandler), HoldDown: 5 * time.Second}, cluster, cluster)
 		cluster.updater.probe = func(_ context.Context, id string) nodeState { return cluster.states[id] }
 		do(cluster, cluster.updater)
 	})

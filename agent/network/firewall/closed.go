@@ -73,8 +73,8 @@ func (r *Redirect) CloseNetworks(ctx context.Context) error {
 		c.forward.ensure(ctx, []string{others, "-m conntrack --ctdir REPLY -j RETURN", "-j DROP"}),
 		c.nat.ensure(ctx, []string{others,
 			fmt.Sprintf("-d %s -p tcp %s", first, refuse),
-			fmt.Sprintf("-d %s -p tcp -j RETURN", r.cfg.Block), // the other chains decide
-			fmt.Sprintf("-d %s -p udp --dport 53 -m socket -j RETURN", r.cfg.Block),
+			fmt.Sprintf("-d %s -p tcp -j RETURN", r.cfg.ServiceRange), // the other chains decide
+			fmt.Sprintf("-d %s -p udp --dport 53 -m socket -j RETURN", r.cfg.ServiceRange),
 			"-p tcp " + refuse, "-p udp " + refuse}))
 
 	if _, statErr := os.Stat("/proc/sys/net/ipv6"); !errors.Is(statErr, os.ErrNotExist) {

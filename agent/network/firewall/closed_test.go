@@ -54,14 +54,14 @@ COMMIT
 	own := parseAddrs(ownService)
 	network.iso = &Isolation{Callers: []Caller{{Bridge: network.bridge, Subnet: subnet, Services: own}}, Services: own,
 		Nodes: parseAddrs(nodeAddr, neighborAddrs["peer"]), Ports: []uint16{8001}, ClosedPorts: []uint16{8001},
-		Open: []uint16{80, 8080}}
+		PublicPorts: []uint16{80, 8080}}
 	network.exists.Store(true)
 	return network
 }
 
 func (network *closedNetwork) newRedirect() *Redirect {
 	return NewRedirect(RedirectConfig{
-		Block: testBlock, Listener: netip.MustParseAddrPort("169.254.32.1:7484"), Covered: 80,
+		ServiceRange: testBlock, Listener: netip.MustParseAddrPort("169.254.32.1:7484"), WildcardPort: 80,
 		Prepare:   func(context.Context, netip.AddrPort, netip.AddrPort) bool { return false },
 		Unready:   func() []netip.AddrPort { return nil },
 		Isolation: func() *Isolation { return network.iso }, HasClosedNetwork: network.exists.Load,

@@ -29,8 +29,8 @@ type Config struct {
 	Node    string     // node ID; part of the chain's name
 	Address netip.Addr // this node's address, on which containers are published
 	Ports   Ports      // default 8000-8999
-	// Open lists the ports in the range that must stay public, such as those of the proxy.
-	Open []uint16
+	// PublicPorts lists the ports in the range that must stay public, such as those of the proxy.
+	PublicPorts []uint16
 	// Published returns further ports that must be public, because services publish them. It may be
 	// nil.
 	Published func() []uint16
@@ -41,12 +41,12 @@ type Config struct {
 	// Containers returns the addresses of this node's containers on Bridge. A host on the same
 	// network could route to them directly, bypassing the published port. It may be nil.
 	Containers func() []netip.Addr
-	// Shut lists the addresses to which containers on Bridge cannot open TCP connections, except
+	// BlockedAddrs lists the addresses to which containers on Bridge cannot open TCP connections, except
 	// for DNS.
-	Shut []netip.Addr
-	// Inside is the address range for service discovery. Only this host and its containers can
+	BlockedAddrs []netip.Addr
+	// ServiceRange is the address range for service discovery. Only this host and its containers can
 	// reach it.
-	Inside netip.Prefix
+	ServiceRange netip.Prefix
 	// Bridge is the network interface of this host's containers. Traffic from it is allowed, as is
 	// traffic from containers on other nodes. The default is docker0. The rules also cover the
 	// interfaces whose names begin with it; see ProjectBridge.

@@ -29,10 +29,10 @@ type Isolation struct {
 	Callers []Caller
 	// DefaultSubnets are those of the default bridge.
 	DefaultSubnets []netip.Prefix
-	// Nodes are the addresses on which containers are published, and Open the ports of that range
+	// Nodes are the addresses on which containers are published, and PublicPorts the ports of that range
 	// that are public.
-	Nodes []netip.Addr
-	Open  []uint16
+	Nodes       []netip.Addr
+	PublicPorts []uint16
 	// Services are the service addresses of all isolated projects, and Ports the host ports of their
 	// containers.
 	Services []netip.Addr
@@ -122,7 +122,7 @@ func (r *Redirect) directRules(iso *Isolation) []string {
 	keepMark := fmt.Sprintf("-m mark --mark %#x -j ACCEPT", refusedMark) // skips the table's other rules
 	refuseForwarded := "-p tcp -m addrtype ! --dst-type LOCAL " + refuse // a gateway is this host
 	projects := projectBridges(r.cfg.Bridge)
-	out := []string{fmt.Sprintf("-d %s -j RETURN", r.cfg.Block), fmt.Sprintf("! -i %s -j RETURN", allBridges(r.cfg.Bridge))}
+	out := []string{fmt.Sprintf("-d %s -j RETURN", r.cfg.ServiceRange), fmt.Sprintf("! -i %s -j RETURN", allBridges(r.cfg.Bridge))}
 	out = append(out, "-m conntrack ! --ctstate NEW -j RETURN")
 	for _, subnet := range iso.DefaultSubnets {
 		out = append(out, fmt.Sprintf("-i %s -d %s %s", projects, subnet, refuseForwarded))
@@ -134,18 +134,18 @@ func (r *Redirect) directRules(iso *Isolation) []string {
 		}
 	}
 
-	for _, node := range sameFamily(iso.Nodes, r.cfg.Block.Addr()) {
+	for _, node := range sameFamily(iso.Nodes, r.cfg.ServiceRange.Addr()) {
 		out = append(out, portRules(fmt.Sprintf("-d %s ", node), iso.ClosedPorts, refuse)...)
 	}
 	out = append(out, keepMark)
-	out = append(out, portRules("", iso.Open, "-j RETURN")...)
+	out = append(out, portRules("", iso.PublicPorts, "-j RETURN")...)
 	for _, c := range iso.Callers {
 		if c.All {
 			out = append(out, c.match()+" -j RETURN")
 		}
 	}
 
-	for _, node := range sameFamily(iso.Nodes, r.cfg.Block.Addr()) {
+	for _, node := range sameFamily(iso.Nodes, r.cfg.ServiceRange.Addr()) {
 		out = append(out, fmt.Sprintf("-i %s -d %s -p tcp --dport %d:%d %s", projects, node, defaultPorts.First, defaultPorts.Last, refuse))
 		out = append(out, portRules(fmt.Sprintf("-d %s ", node), iso.Ports, refuse)...)
 	}
@@ -175,7 +175,7 @@ func (f *Firewall) secondAddressRules(foreign []uint16) (out []string) {
 	}
 	match := fmt.Sprintf("-d %s ", f.cfg.Address)
 	translated := fmt.Sprintf("-m conntrack ! --ctorigdst %s --ctdir ORIGINAL", f.cfg.Address)
-	public := slices.Concat(f.cfg.Open, f.cfg.Published(), foreign)
+	public := slices.Concat(f.cfg.PublicPorts, f.cfg.Published(), foreign)
 	public = slices.DeleteFunc(public, func(port uint16) bool { return !f.cfg.Ports.contains(port) })
 	return append(portRules(match, public, translated+" -j RETURN"),
 		fmt.Sprintf("%s-p tcp --dport %d:%d %s -j REJECT --reject-with tcp-reset", match, f.cfg.Ports.First, f.cfg.Ports.Last, translated))

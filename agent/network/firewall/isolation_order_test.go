@@ -33,7 +33,7 @@ const dockerNftables = `table ip docker-bridges {
 // startIsolation runs a Redirect on the node, and waits for its first check.
 func (network *testNetwork) startIsolation(isolation func() *Isolation) (r *Redirect, changed chan<- struct{}) {
 	r = NewRedirect(RedirectConfig{
-		Block: testBlock, Listener: netip.MustParseAddrPort("169.254.32.1:7484"), Isolation: isolation,
+		ServiceRange: testBlock, Listener: netip.MustParseAddrPort("169.254.32.1:7484"), Isolation: isolation,
 		Unready: func() []netip.AddrPort { return nil }, Interval: time.Hour, Logger: slog.New(slog.DiscardHandler),
 	})
 	signal := make(chan struct{}, 1)

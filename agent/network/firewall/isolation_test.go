@@ -54,11 +54,11 @@ func TestIsolatedProjectsAreRefusedAtOnce(t *testing.T) {
 	staging.Services = []netip.Addr{netip.MustParseAddr("169.254.32.2")}
 	var shared atomic.Bool
 	r := NewRedirect(RedirectConfig{
-		Block: testBlock, Listener: netip.MustParseAddrPort("169.254.32.1:7484"), Covered: 80, Logger: slog.New(slog.DiscardHandler),
+		ServiceRange: testBlock, Listener: netip.MustParseAddrPort("169.254.32.1:7484"), WildcardPort: 80, Logger: slog.New(slog.DiscardHandler),
 		Unready: func() []netip.AddrPort { return nil }, Interval: time.Hour,
 		Prepare: func(context.Context, netip.AddrPort, netip.AddrPort) bool { return shared.Load() },
 		Isolation: func() *Isolation {
-			return &Isolation{Callers: []Caller{staging}, Services: staging.Services, Ports: []uint16{8001}, Open: []uint16{8080},
+			return &Isolation{Callers: []Caller{staging}, Services: staging.Services, Ports: []uint16{8001}, PublicPorts: []uint16{8080},
 				Nodes:          []netip.Addr{netip.MustParseAddr(nodeAddr), netip.MustParseAddr(peer)},
 				DefaultSubnets: []netip.Prefix{netip.MustParsePrefix("172.31.77.0/24")}}
 		},
@@ -106,7 +106,8 @@ func TestRulesOfRemovedProjectsAreRemoved(t *testing.T) {
 	var current atomic.Pointer[Isolation]
 	current.Store(staying)
 	r := NewRedirect(RedirectConfig{
-		Block: testBlock, Listener: netip.MustParseAddrPort("169.254.32.1:7484"), Logger: slog.New(slog.DiscardHandler),
+		ServiceRange: testBlock, Listener: netip.MustParseAddrPort("169.254.32.1:7484"),
+		Logger:  slog.New(slog.DiscardHandler),
 		Unready: func() []netip.AddrPort { return nil }, Interval: time.Hour, Isolation: current.Load,
 		Prepare: func(context.Context, netip.AddrPort, netip.AddrPort) bool { return true },
 	})
@@ -144,7 +145,7 @@ func TestFirewallCoversProjectBridges(t *testing.T) {
 	network.expectOpen("peer", "10.77.0.9:8005")
 
 	network.startFirewall(func(c *Config) {
-		c.Shut, c.Isolates = []netip.Addr{netip.MustParseAddr(metadata)}, func() bool { return true }
+		c.BlockedAddrs, c.Isolates = []netip.Addr{netip.MustParseAddr(metadata)}, func() bool { return true }
 		c.Published = func() []uint16 { return []uint16{8080} }
 	}, neighborAddrs["peer"])
 	network.expectBlocked("staging", metadata+":80")

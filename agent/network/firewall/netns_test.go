@@ -50,7 +50,7 @@ func (network *testNetwork) startFirewall(edit func(*Config), peers ...string) *
 	fw.Firewall = testFirewall(network.t, func(c *Config) {
 		c.Address, c.Interval = netip.MustParseAddr(nodeAddr), 100*time.Millisecond
 		c.Containers = func() []netip.Addr { return parseAddrs(containerAddr) }
-		c.Open, c.Logger = []uint16{8888}, slog.New(slog.NewTextHandler(&fw.log, nil))
+		c.PublicPorts, c.Logger = []uint16{8888}, slog.New(slog.NewTextHandler(&fw.log, nil))
 		if edit != nil {
 			edit(c)
 		}
@@ -165,7 +165,7 @@ func TestContainersCannotReachBlockedAddresses(t *testing.T) {
 	network.serve("outsider", ":80")
 	network.serve("outsider", ":53")
 	network.expectOpen("container", metadata+":80")
-	network.startFirewall(func(c *Config) { c.Shut = parseAddrs(metadata) }, neighborAddrs["peer"])
+	network.startFirewall(func(c *Config) { c.BlockedAddrs = parseAddrs(metadata) }, neighborAddrs["peer"])
 	network.expectBlocked("container", metadata+":80")
 	network.expectOpen("node", metadata+":80")
 	network.expectOpen("container", metadata+":53") // some clouds serve DNS there
@@ -185,7 +185,7 @@ func TestDiscoveryRangeIsOnlyForLocalContainers(t *testing.T) {
 	}
 	network.run("node", "*filter\n-A INPUT -i docker0 -j DROP\nCOMMIT\n", "iptables-restore", "--noflush")
 	network.expectBlocked("container", discoveryAddr)
-	network.startFirewall(func(c *Config) { c.Inside = netip.MustParsePrefix("169.254.32.0/22") }, neighborAddrs["peer"])
+	network.startFirewall(func(c *Config) { c.ServiceRange = netip.MustParsePrefix("169.254.32.0/22") }, neighborAddrs["peer"])
 	network.expectOpen("container", discoveryAddr)
 	network.expectOpen("node", discoveryAddr)
 	network.expectBlocked("outsider", discoveryAddr)

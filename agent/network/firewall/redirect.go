@@ -16,12 +16,12 @@ import (
 
 // RedirectConfig configures the redirection of one block of service addresses.
 type RedirectConfig struct {
-	// Block is the IPv4 range of the service addresses.
-	Block netip.Prefix
+	// ServiceRange is the IPv4 range of the service addresses.
+	ServiceRange netip.Prefix
 	// Listener accepts the redirected connections. Its own address is not redirected.
 	Listener netip.AddrPort
-	// Covered is a port that a listener on all addresses serves for the block too; 0 means none.
-	Covered int
+	// WildcardPort is a port that a listener on all addresses serves for the block too; 0 means none.
+	WildcardPort int
 	// Prepare reports whether a connection attempt should succeed. It gets the attempts that are
 	// redirected, and those to the Unready addresses. It may block until a container has started.
 	Prepare func(ctx context.Context, from, to netip.AddrPort) bool
@@ -71,11 +71,11 @@ const (
 func NewRedirect(cfg RedirectConfig) *Redirect {
 	cfg.Bridge = cmp.Or(cfg.Bridge, defaultBridge)
 	cfg.Interval = cmp.Or(cfg.Interval, redirectInterval)
-	r := &Redirect{cfg: cfg, closed: newClosedChains(cfg.Block)}
+	r := &Redirect{cfg: cfg, closed: newClosedChains(cfg.ServiceRange)}
 	if cfg.Isolation == nil {
 		r.cfg.Isolation = func() *Isolation { return nil }
 	}
-	r.nat, r.mangle, r.direct = redirectChains(cfg.Block)
+	r.nat, r.mangle, r.direct = redirectChains(cfg.ServiceRange)
 	return r
 }
 
@@ -175,12 +175,12 @@ func (r *Redirect) recordResult(err error) {
 // blockNumber differs for each block of a host. It numbers a netfilter queue and a routing table.
 func blockNumber(block netip.Prefix) uint16 { return 0x7000 + uint16(block.Addr().As4()[2]) }
 
-func (r *Redirect) queueNumber() uint16 { return blockNumber(r.cfg.Block) }
+func (r *Redirect) queueNumber() uint16 { return blockNumber(r.cfg.ServiceRange) }
 
 // scopeRules let all packets return that are not from a container to a service address.
 func (r *Redirect) scopeRules() []string {
 	return []string{
-		fmt.Sprintf("! -d %s -j RETURN", r.cfg.Block),
+		fmt.Sprintf("! -d %s -j RETURN", r.cfg.ServiceRange),
 		fmt.Sprintf("! -i %s -j RETURN", allBridges(r.cfg.Bridge)),
 		fmt.Sprintf("-d %s -j RETURN", r.cfg.Listener.Addr()),
 	}
@@ -189,8 +189,8 @@ func (r *Redirect) scopeRules() []string {
 // listenerRules let the packets return that have a listener. The socket match ignores listeners on
 // all addresses, such as the host's sshd.
 func (r *Redirect) listenerRules() (out []string) {
-	if r.cfg.Covered != 0 {
-		out = append(out, fmt.Sprintf("-p tcp --dport %d -j RETURN", r.cfg.Covered))
+	if r.cfg.WildcardPort != 0 {
+		out = append(out, fmt.Sprintf("-p tcp --dport %d -j RETURN", r.cfg.WildcardPort))
 	}
 	return append(out, "-p tcp -m socket -j RETURN")
 }

@@ -21,7 +21,8 @@ var testBlock = netip.MustParsePrefix("169.254.32.0/22")
 // startRedirect runs a Redirect on the node, and waits until its rules are in place.
 func (network *testNetwork) startRedirect(prepare func(context.Context, netip.AddrPort, netip.AddrPort) bool, unready string) (stop func()) {
 	r := NewRedirect(RedirectConfig{
-		Block: testBlock, Listener: netip.MustParseAddrPort("169.254.32.1:7484"), Covered: 80, Prepare: prepare,
+		ServiceRange: testBlock, Listener: netip.MustParseAddrPort("169.254.32.1:7484"), WildcardPort: 80,
+		Prepare:  prepare,
 		Unready:  func() []netip.AddrPort { return []netip.AddrPort{netip.MustParseAddrPort(unready)} },
 		Interval: 100 * time.Millisecond, Logger: slog.New(slog.DiscardHandler),
 	})
@@ -100,7 +101,7 @@ func TestPortsWithoutListenerAreRedirected(t *testing.T) {
 
 func TestMissingIptablesIsReportedByRedirect(t *testing.T) {
 	network := newTestNetwork(t)
-	r := NewRedirect(RedirectConfig{Block: testBlock, Unready: func() []netip.AddrPort { return nil }, Logger: slog.New(slog.DiscardHandler)})
+	r := NewRedirect(RedirectConfig{ServiceRange: testBlock, Unready: func() []netip.AddrPort { return nil }, Logger: slog.New(slog.DiscardHandler)})
 	t.Setenv("PATH", t.TempDir())
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup

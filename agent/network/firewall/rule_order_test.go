@@ -111,7 +111,7 @@ func TestIsolationHoldsIfAnotherProgramAcceptsFirst(t *testing.T) {
 	}
 	peer := neighborAddrs["peer"] + ":8002"
 	network.serve("peer", peer)
-	r := NewRedirect(RedirectConfig{Block: testBlock, Listener: netip.MustParseAddrPort("169.254.32.1:7484")})
+	r := NewRedirect(RedirectConfig{ServiceRange: testBlock, Listener: netip.MustParseAddrPort("169.254.32.1:7484")})
 	check := func() { network.mustRunIn("node", func() error { return r.ensureDirect(t.Context(), iso) }) }
 	check()
 	network.addRules("filter", tailscaleRules)

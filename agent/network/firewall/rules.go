@@ -27,13 +27,13 @@ const (
 func (f *Firewall) rules(peers, containers []netip.Addr, foreign []uint16) []string {
 	var out []string
 	bridges := allBridges(f.cfg.Bridge)
-	for _, a := range sameFamily(f.cfg.Shut, f.cfg.Address) {
+	for _, a := range sameFamily(f.cfg.BlockedAddrs, f.cfg.Address) {
 		out = append(out, fmt.Sprintf("-i %s -d %s -p tcp ! --dport 53 -j DROP", bridges, a))
 	}
 
-	if f.cfg.Inside.IsValid() && f.cfg.Address.Is4() {
-		out = append(out, fmt.Sprintf("-i %s -d %s -j ACCEPT", bridges, f.cfg.Inside),
-			fmt.Sprintf("-d %s ! -i lo -j DROP", f.cfg.Inside))
+	if f.cfg.ServiceRange.IsValid() && f.cfg.Address.Is4() {
+		out = append(out, fmt.Sprintf("-i %s -d %s -j ACCEPT", bridges, f.cfg.ServiceRange),
+			fmt.Sprintf("-d %s ! -i lo -j DROP", f.cfg.ServiceRange))
 	}
 	out = append(out, f.secondAddressRules(foreign)...)
 	for _, p := range peers {
@@ -41,7 +41,7 @@ func (f *Firewall) rules(peers, containers []netip.Addr, foreign []uint16) []str
 	}
 
 	out = append(out, fmt.Sprintf("-i %s -j RETURN", bridges))
-	for _, port := range slices.Concat(f.cfg.Open, foreign) {
+	for _, port := range slices.Concat(f.cfg.PublicPorts, foreign) {
 		if f.cfg.Ports.contains(port) {
 			out = append(out,
 				fmt.Sprintf("-p tcp -m conntrack --ctorigdst %s --ctorigdstport %d --ctdir ORIGINAL -j RETURN", f.cfg.Address, port))

@@ -71,7 +71,9 @@ func TestSameFamilyFiltersAndSorts(t *testing.T) {
 }
 
 func TestRulesInOrder(t *testing.T) {
-	f := testFirewall(t, func(c *Config) { c.Open, c.Shut = []uint16{80, 8080}, parseAddrs("169.254.169.254", "fd00:ec2::254") })
+	f := testFirewall(t, func(c *Config) {
+		c.PublicPorts, c.BlockedAddrs = []uint16{80, 8080}, parseAddrs("169.254.169.254", "fd00:ec2::254")
+	})
 	want := []string{
 		"-i docker0+ -d 169.254.169.254 -p tcp ! --dport 53 -j DROP",
 		"-s 10.0.0.2 -j RETURN",

@@ -35,7 +35,7 @@ func NewLocalRestarts(notify func()) *LocalRestarts {
 	return &LocalRestarts{notify: notify, addrs: map[rowKey]restartedAddr{}}
 }
 
-// Record implements worker.Config.Moved. An empty address leaves only the published port.
+// Record implements worker.Config.AddrChanged. An empty address leaves only the published port.
 func (r *LocalRestarts) Record(row fsm.Container, addr string) {
 	if r.localAddr(row) == addr {
 		return // notify wakes the worker, which would report the address again

@@ -69,7 +69,7 @@ func Table(v *fsm.State, self string, restarts *LocalRestarts) proxy.Table {
 
 			if healthPath(own) != p.HealthPath || own.Health.Host != p.HealthHost {
 				row.HealthPath, row.HealthHost = healthPath(own), own.Health.Host
-				row.Unasked = row.HealthPath == ""
+				row.NoHTTPCheck = row.HealthPath == ""
 			}
 
 			p.Rows = append(p.Rows, row)

@@ -135,7 +135,7 @@ func TestTableKeepsOldHealthPathDuringRollout(t *testing.T) {
 		spec.Health.Type = kind
 		fixture.Apply(t, s, s.View().Applied+1, fsm.PutService{Spec: spec})
 		got = Table(s.View(), "n1", NewLocalRestarts(func() {})).Services[0]
-		if checked := kind == appspec.HealthHTTP; (got.HealthPath != "") != checked || got.Rows[0].Unasked || got.Rows[0].HealthPath == "" {
+		if checked := kind == appspec.HealthHTTP; (got.HealthPath != "") != checked || got.Rows[0].NoHTTPCheck || got.Rows[0].HealthPath == "" {
 			t.Errorf("with type %s: asked at %q, row 1 %+v", kind, got.HealthPath, got.Rows[0])
 		}
 	}

@@ -54,15 +54,15 @@ func (u *Updater) Update() {
 	next := Table(v, u.Views.Self, u.Restarts)
 	u.secrets.log = u.Logger
 	u.secrets.addTo(&next, v, u.ClusterKey())
-	next.Away, next.Names = u.Views.Unavailable(), u.Certificates(v)
+	next.Unavailable, next.TLS = u.Views.Unavailable(), u.Certificates(v)
 
 	for i, s := range v.Services {
-		next.Services[i].Inside = u.Discovery.Address(s.Inside)
+		next.Services[i].DiscoveryAddr = u.Discovery.Address(s.AddressNumber)
 		next.Services[i].Replicas = u.replicaTargets(v, s, next.Services[i].Expected)
 	}
 
 	if !canServe {
-		next.Away = true
+		next.Unavailable = true
 		next.Services = nil
 	}
 
@@ -74,7 +74,7 @@ func (u *Updater) Update() {
 // service.
 func (u *Updater) replicaTargets(v *fsm.State, sv fsm.Service, expected bool) (out []proxy.Replica) {
 	for i, address := range sv.ReplicaAddresses {
-		r := proxy.Replica{Target: proxy.Target{Number: i + 1}, Inside: u.Discovery.Address(address)}
+		r := proxy.Replica{Target: proxy.Target{Number: i + 1}, DiscoveryAddr: u.Discovery.Address(address)}
 		r.Expected = expected
 		if row, ok := v.Container(sv.Name, r.Number); ok {
 			// A row that is not meant to run counts like a missing one: it is expected if the service is.

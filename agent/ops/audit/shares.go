@@ -64,7 +64,7 @@ func (l *Log) shares() map[string]int64 {
 			}
 		}
 
-		for _, user := range l.cfg.View().Trust.People {
+		for _, user := range l.cfg.View().Trust.Users {
 			if user.Projects != "" {
 				sizes[kind+"@"+user.Name] = room
 			}

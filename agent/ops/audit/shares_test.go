@@ -15,7 +15,7 @@ import (
 
 // logWithUsers returns a log of the smallest size, in a cluster where bob is unscoped.
 func logWithUsers(t *testing.T) (*Log, *fsm.State) {
-	v := &fsm.State{Trust: fsm.Trust{People: []fsm.User{
+	v := &fsm.State{Trust: fsm.Trust{Users: []fsm.User{
 		{Name: "bob"}, {Name: "ci-shop", Projects: "shop"}, {Name: "pr-1", Projects: "previews:stage"}}}}
 	return openLog(t, "n1", func(c *Config) { c.MaxSize, c.View = MinSize, func() *fsm.State { return v } }), v
 }
@@ -69,7 +69,7 @@ func TestScopedUserPushesOutOnlyTheirOwnEntries(t *testing.T) {
 		if size := sizeOnDisk(t, l, "@pr-1"); size > MinSize/8 || size < MinSize/10 {
 			t.Errorf("pr-1 has %d bytes, want nearly half of the scoped users' quarter", size)
 		}
-		v.Trust.People = v.Trust.People[:2]
+		v.Trust.Users = v.Trust.Users[:2]
 		flood(l, "pr-1", api.AuditRefused, revokedCode, MinSize/2)
 		for _, l := range []*Log{l, Open(l.cfg)} {
 			found := search(t, l, api.AuditQuery{Grep: " kept "})
@@ -91,7 +91,7 @@ func TestSharesOfUsersStayWithinTheSizeLimit(t *testing.T) {
 		}
 		flood(l, "", api.AuditRefused, "", MinSize/4)
 		for i := range 8 { // each is revoked when the next is granted
-			v.Trust.People[2].Name = fmt.Sprint("pr-", i)
+			v.Trust.Users[2].Name = fmt.Sprint("pr-", i)
 			flood(l, fmt.Sprint("pr-", i), api.AuditOK, "", MinSize/8)
 			flood(l, fmt.Sprint("pr-", i), api.AuditFailed, "", MinSize/16)
 			if size := sizeOnDisk(t, l, ""); size > MinSize {
@@ -114,7 +114,7 @@ func TestFormerUsersWithFewEntriesLeaveTheRestToOthers(t *testing.T) {
 	l, v := logWithUsers(t)
 	before := l.shares()["actions@ci-shop"]
 	for i := range 20 {
-		v.Trust.People[2].Name = fmt.Sprint("pr-", i)
+		v.Trust.Users[2].Name = fmt.Sprint("pr-", i)
 		recordAs(l, fmt.Sprint("pr-", i), "web", api.AuditOK)
 	}
 	if share := l.shares()["actions@ci-shop"]; share < before*9/10 {

@@ -61,11 +61,11 @@ func (i *Injector) Chaos(ctx context.Context, req api.ChaosRequest, by string) (
 		return t, err
 	}
 
-	if !req.Try {
+	if !req.DryRun {
 		i.Logger.Warn("injecting a fault", "fault", string(req.Fault), "by", by, "owner", t.Node, "service", t.Service, "number", t.Number)
 	}
 
-	if t.From != "" && !req.Try {
+	if t.From != "" && !req.DryRun {
 		if err := i.transferLeadership(ctx, t.Node); err != nil {
 			return t, err
 		}
@@ -83,7 +83,7 @@ func (i *Injector) Chaos(ctx context.Context, req api.ChaosRequest, by string) (
 	if err == nil {
 		_, err = c.Chaos(ctx, req)
 	}
-	if req.Fault == api.LeaderKilled && !req.Try && errors.Is(api.ClassifyForwardError(err), api.ErrUnknown) {
+	if req.Fault == api.LeaderKilled && !req.DryRun && errors.Is(api.ClassifyForwardError(err), api.ErrUnknown) {
 		return t, nil // the leader died before it sent its response
 	}
 
@@ -178,14 +178,14 @@ func (i *Injector) transferLeadership(ctx context.Context, to string) error {
 // injectLocally injects a fault on this node. With req.Try set it only checks that it could.
 func (i *Injector) injectLocally(ctx context.Context, req api.ChaosRequest) error {
 	if req.Fault == api.LeaderKilled {
-		return i.killSelf(ctx, req.Try)
+		return i.killSelf(ctx, req.DryRun)
 	}
 
 	row, ok := i.Views.Committed().Container(req.Service, req.Number)
 	if !ok || row.Node != i.Self {
 		return fmt.Errorf("%w: %s/%d is no longer on node %s", fsm.ErrStale, req.Service, req.Number, i.Self)
 	}
-	if req.Try {
+	if req.DryRun {
 		return nil
 	}
 

@@ -37,7 +37,7 @@ func TestBundlesGetPublicAddresses(t *testing.T) {
 
 func TestExpiringBundlesAreNotified(t *testing.T) {
 	const day = int64(24 * time.Hour / time.Millisecond)
-	v := &fsm.State{Trust: fsm.Trust{People: []fsm.User{
+	v := &fsm.State{Trust: fsm.Trust{Users: []fsm.User{
 		{Name: "ci", Role: fsm.RoleDeploy, Until: 113 * day, Projects: fsm.NewUserScope("blog", appspec.PreviewsPrefix+"shop")},
 		{Name: "late", Until: 99 * day}, {Name: "new", Until: 115 * day}, {Name: "old", Until: 85 * day},
 	}}}

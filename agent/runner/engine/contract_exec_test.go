@@ -17,7 +17,7 @@ func testExecReturnsResult(t *testing.T, b engineFixture) {
 	c := b.run(t, s)
 	for arg, code := range map[string]int{"0": 0, "3": 3} {
 		got, err := b.Exec(t.Context(), c.ID, []string{b.programPath, arg})
-		if err != nil || got.Code != code || got.Late || got.Output != arg+" of "+s.Name+" in /" {
+		if err != nil || got.Code != code || got.TimedOut || got.Output != arg+" of "+s.Name+" in /" {
 			t.Errorf("%s: %+v, %v", arg, got, err)
 		}
 	}
@@ -44,7 +44,7 @@ func testHungExecIsKilled(t *testing.T, b engineFixture) {
 	testutil.WaitFor(t, "the start of the command and its child", func() bool { return len(execProcesses(s.Name)) >= 2 })
 	cancel()
 	execing.Wait()
-	if err != nil || !got.Late || got.Code == 0 || !strings.HasPrefix(got.Output, "hang of "+s.Name) {
+	if err != nil || !got.TimedOut || got.Code == 0 || !strings.HasPrefix(got.Output, "hang of "+s.Name) {
 		t.Errorf("Exec = %+v, %v; want it killed, with its output", got, err)
 	}
 	testutil.WaitFor(t, "the end of the command and its child", func() bool { return len(execProcesses(s.Name)) == 0 })

@@ -21,7 +21,7 @@ func (d *Docker) Exec(ctx context.Context, id string, command []string) (ExecRes
 	if err != nil {
 		return ExecResult{}, err
 	}
-	result := ExecResult{Code: code, Output: out.String(), Late: killed}
+	result := ExecResult{Code: code, Output: out.String(), TimedOut: killed}
 	if code != 0 && !killed {
 		result.Output = strings.TrimSpace(result.Output + "\n" + d.pidsNote(ctx, id)) // last, because a long reason loses its middle
 	}

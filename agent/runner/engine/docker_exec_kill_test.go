@@ -17,12 +17,12 @@ func withShell(t *testing.T, s *Spec) (shared string) {
 	t.Helper()
 	for _, dir := range []string{"/usr", "/bin", "/lib", "/lib64"} {
 		if source, err := filepath.EvalSymlinks(dir); err == nil {
-			s.Mounts = append(s.Mounts, Mount{Source: source, Target: dir, There: true, ReadOnly: true})
+			s.Mounts = append(s.Mounts, Mount{Source: source, Target: dir, MustExist: true, ReadOnly: true})
 		}
 	}
 	shared = t.TempDir()
 	mustAll(t, os.Chmod(shared, 0o777))
-	s.Mounts = append(s.Mounts, Mount{Source: shared, Target: "/shared", There: true})
+	s.Mounts = append(s.Mounts, Mount{Source: shared, Target: "/shared", MustExist: true})
 	return shared
 }
 

@@ -27,7 +27,7 @@ func (d *Docker) addMounts(host *container.HostConfig, mounts []Mount) error {
 	d.mu.Unlock()
 	for _, m := range mounts {
 		// A host path from the spec keeps its label, which other programs on the host may need.
-		if !selinux || m.There {
+		if !selinux || m.MustExist {
 			host.Mounts = append(host.Mounts, mount.Mount{Type: mount.TypeBind, Source: m.Source, Target: m.Target, ReadOnly: m.ReadOnly})
 			continue
 		}

@@ -17,7 +17,7 @@ func TestSELinuxBinds(t *testing.T) {
 	s, config := b.rowSpec(t, "1", "/store"), filepath.Join(t.TempDir(), "config")
 	mustAll(t, os.WriteFile(config, []byte("setting"), 0o644))
 	s.Mounts = append(s.Mounts, Mount{Source: config, Target: "/store/config", ReadOnly: true},
-		Mount{Source: config, Target: "/store/users", There: true, ReadOnly: true})
+		Mount{Source: config, Target: "/store/users", MustExist: true, ReadOnly: true})
 	c := b.serve(t, s)
 	wantInContainer(t, s, "/store/config", "setting")
 	wantInContainer(t, s, "/store/users", "setting")

@@ -146,7 +146,7 @@ func (d *Docker) Save(ctx context.Context, name string) (io.ReadCloser, error) {
 	return r, nil
 }
 
-// Load loads images from an archive, which may omit layers that the engine already has (see Stack).
+// Load loads images from an archive, which may omit layers that the engine already has (see CountBaseLayers).
 func (d *Docker) Load(ctx context.Context, archive io.Reader) error {
 	if err := d.connect(ctx); err != nil {
 		return err
@@ -251,13 +251,13 @@ func (d *Docker) listImages(ctx context.Context) ([]image.Summary, error) {
 	return list, nil
 }
 
-// maxParallelInspects lets a slow engine with many images finish Stack in time.
+// maxParallelInspects lets a slow engine with many images finish CountBaseLayers in time.
 const maxParallelInspects = 8
 
-// Stack returns how many of an image's layers, from the bottom, the engine already has in this
+// CountBaseLayers returns how many of an image's layers, from the bottom, the engine already has in this
 // order. An archive may omit those. It returns 0 for the containerd image store, which loads only
 // complete archives.
-func (d *Docker) Stack(ctx context.Context, layers []string) (int, error) {
+func (d *Docker) CountBaseLayers(ctx context.Context, layers []string) (int, error) {
 	if len(layers) == 0 {
 		return 0, nil
 	}

@@ -106,13 +106,13 @@ func (s Spec) waitForSlot() error {
 	return s.WaitForSlot()
 }
 
-// Mount is a bind mount of a host path. Unless There (the source must already exist) or ReadOnly is
+// Mount is a bind mount of a host path. Unless MustExist or ReadOnly is
 // set, it is a volume. A volume's missing Source is created with the content, owner and mode that
 // the image has at Target, and its root is assigned to the spec's user if there is one. An existing
 // Source keeps its owner and mode.
 type Mount struct {
-	Source, Target  string
-	There, ReadOnly bool
+	Source, Target      string
+	MustExist, ReadOnly bool
 
 	Volume bool // it is a volume even if ReadOnly is set
 	NoCopy bool // a new volume starts without the image's files

@@ -8,9 +8,9 @@ import (
 
 // ExecResult is the result of a command that ran in a container.
 type ExecResult struct {
-	Code   int    // exit code
-	Output string // the tail of its output
-	Late   bool   // it timed out and was killed
+	Code     int    // exit code
+	Output   string // the tail of its output
+	TimedOut bool   // it timed out and was killed
 }
 
 const (

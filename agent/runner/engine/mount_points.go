@@ -17,7 +17,7 @@ func (l volumeLayout) makeMountPoints() {
 	}
 	for _, outer := range l.mounts {
 		for _, m := range inner {
-			if outer.ReadOnly && !outer.There && isBelow(m.Target, outer.Target) {
+			if outer.ReadOnly && !outer.MustExist && isBelow(m.Target, outer.Target) {
 				info, err := os.Stat(m.Source)
 				makeMountPoint(outer.Source, strings.TrimPrefix(m.Target, path.Clean(outer.Target)+"/"), err == nil && !info.IsDir())
 			}

@@ -22,7 +22,7 @@ func (p *Process) Exec(ctx context.Context, id string, command []string) (ExecRe
 	if err != nil {
 		return ExecResult{}, err
 	}
-	return ExecResult{Code: code, Output: out.String(), Late: killed}, nil
+	return ExecResult{Code: code, Output: out.String(), TimedOut: killed}, nil
 }
 
 // Attach runs an interactive command like Exec does, and returns its exit code. The command is

@@ -142,7 +142,7 @@ func (p *Process) buildCommand(s Spec) (*exec.Cmd, error) {
 	if len(s.Entrypoint) > 0 {
 		return nil, errors.New("entrypoint: not supported by the process engine; remove it, or use the Docker Engine")
 	}
-	if slices.ContainsFunc(s.Mounts, func(m Mount) bool { return m.There || m.ReadOnly || m.Copy }) {
+	if slices.ContainsFunc(s.Mounts, func(m Mount) bool { return m.MustExist || m.ReadOnly || m.Copy }) {
 		return nil, errors.New("files: not supported by the process engine, whose processes see the host's files directly; remove them, or use the Docker Engine")
 	}
 

@@ -78,7 +78,7 @@ func (n nestedVolume) subpath() string {
 }
 
 func (m Mount) isVolume() bool {
-	isVolumeByDefault := !m.There && !m.ReadOnly && !m.Copy
+	isVolumeByDefault := !m.MustExist && !m.ReadOnly && !m.Copy
 	return m.Volume || isVolumeByDefault
 }
 

@@ -51,7 +51,7 @@ func (e *pausableEngine) Exec(ctx context.Context, id string, command []string) 
 	if _, err = e.Attach(ctx, id, engine.Session{}); command[0] == "false" {
 		result.Code = 1
 	}
-	result.Late = ctx.Err() != nil
+	result.TimedOut = ctx.Err() != nil
 	return result, err
 }
 
@@ -105,7 +105,7 @@ func TestFreezeFailsNoHealthCommand(t *testing.T) {
 				got := "passed"
 				if err != nil {
 					got = "unknown"
-				} else if result.Code != 0 || result.Late {
+				} else if result.Code != 0 || result.TimedOut {
 					got = "failed"
 				}
 				if got != c.want {

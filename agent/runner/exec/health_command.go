@@ -30,7 +30,7 @@ func (e *Service) runUnlessFrozen(ctx context.Context, row fsm.Container, comman
 		return control.ExecResult{}, err
 	}
 	result, err := e.runHealthCommand(ctx, name, command)
-	if (result.Code != 0 || result.Late) && e.Worker.FrozenSince(name, began) {
+	if (result.Code != 0 || result.TimedOut) && e.Worker.FrozenSince(name, began) {
 		return control.ExecResult{}, fmt.Errorf("container %s was paused for a copy of its volumes", name)
 	}
 	return result, err
@@ -67,7 +67,7 @@ func withSecrets(run healthCommandFunc, view func() *fsm.State, unseal func(apps
 			return control.ExecResult{}, err
 		}
 		result, err := run(ctx, row, spec.ExpandSecrets(command))
-		if result.Code == 0 && !result.Late {
+		if result.Code == 0 && !result.TimedOut {
 			result.Output = "" // it is never shown, so a check that passes need not decrypt anything
 		}
 		result.Output = sv.RedactSecrets(result.Output, unseal)

@@ -153,13 +153,13 @@ func exportOf(v *fsm.State) export {
 		}
 	}
 
-	for _, u := range v.Trust.People {
+	for _, u := range v.Trust.Users {
 		e.Users = append(e.Users, fsm.User{Name: u.Name, Role: u.Role, Until: u.Until, Projects: u.Projects})
 	}
 
 	for _, c := range v.Certificates {
 		if c.Pair.Key != "" {
-			e.Certificates = append(e.Certificates, fsm.Certificate{Names: c.Names, Own: c.Own, Asked: c.Asked, Pair: c.Pair, Priority: c.Priority, Fallback: c.Fallback})
+			e.Certificates = append(e.Certificates, fsm.Certificate{Names: c.Names, Uploaded: c.Uploaded, Requested: c.Requested, Pair: c.Pair, Priority: c.Priority, Fallback: c.Fallback})
 		}
 	}
 

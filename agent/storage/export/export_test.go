@@ -53,7 +53,7 @@ func stateWithSecrets(t *testing.T) *state {
 	)
 	private := []byte("opens the cluster")
 	s.Trust = fsm.Trust{Authorities: []fsm.Authority{{Key: private}}, Gossip: []fsm.GossipKey{{Key: private}}, Token: fsm.JoinToken{Secret: private},
-		People: []fsm.User{{Name: "ci", Role: fsm.RoleDeploy, Until: 1 << 50, Projects: "previews:shop shop"}, {Name: "expired", Role: fsm.RoleAdmin, Until: 1}}}
+		Users: []fsm.User{{Name: "ci", Role: fsm.RoleDeploy, Until: 1 << 50, Projects: "previews:shop shop"}, {Name: "expired", Role: fsm.RoleAdmin, Until: 1}}}
 	return s
 }
 

@@ -72,7 +72,7 @@ func (p *restorePlan) beginsExports() bool {
 
 // needsCertificate reports whether a certificate of the source is still of use.
 func (p *restorePlan) needsCertificate(c fsm.Certificate) bool {
-	inUse := c.Own || c.Asked || p.servesHost(c)
+	inUse := c.Uploaded || c.Requested || p.servesHost(c)
 	return inUse && max(c.Pair.Until, c.Fallback.Until) > time.Now().UnixMilli()
 }
 

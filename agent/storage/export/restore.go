@@ -204,7 +204,7 @@ func (r *restorer) importImage(ctx context.Context, key, name string) error {
 	if !ok || !r.runsHere(stored) || hasImage(r.Member.Views.Committed(), key) {
 		return nil
 	}
-	if _, err := r.ImageService.Store.About(ctx, key); err == nil { // it has not reported that yet
+	if _, err := r.ImageService.Store.Inspect(ctx, key); err == nil { // it has not reported that yet
 		return nil
 	}
 	offer := imagestore.Offer{Name: name, Key: key, Layers: stored.Layers, Platform: stored.Platform, Size: stored.Size}

@@ -22,8 +22,8 @@ import (
 
 // Orchd is the local daemon.
 type Orchd interface {
-	// Look returns the daemon's view of its cluster.
-	Look(ctx context.Context) (NodeStatus, error)
+	// ReadStatus returns the daemon's view of its cluster.
+	ReadStatus(ctx context.Context) (NodeStatus, error)
 	// Invite returns the current join token, or a new one if fresh is set.
 	Invite(ctx context.Context, fresh bool) (Invitation, error)
 	// Remove removes a dead node from the cluster.
@@ -35,30 +35,30 @@ type Joiner interface {
 	Init(ctx context.Context) error
 	// Join returns ErrInitInterrupted if an Init was started on this node and did not finish.
 	Join(ctx context.Context, addr, token string) error
-	// GiveUp abandons the cluster: it restarts orchd in no cluster and moves its old data aside.
-	GiveUp(ctx context.Context) error
+	// Abandon restarts orchd in no cluster and moves its old data aside.
+	Abandon(ctx context.Context) error
 }
 
-// ErrInitInterrupted means that the node must call GiveUp before it can join.
+// ErrInitInterrupted means that the node must call Abandon before it can join.
 var ErrInitInterrupted = errors.New("this node has started to create its own cluster")
 
 // Cloud provides information about other instances.
 type Cloud interface {
-	// Answers returns nil if a node of the token's cluster responds at addr.
-	Answers(ctx context.Context, addr, token string) error
-	// Fate reports for each node whether its instance is permanently gone. Instances that the cloud
+	// Probe returns nil if a node of the token's cluster responds at addr.
+	Probe(ctx context.Context, addr, token string) error
+	// Terminated reports for each node whether its instance is permanently gone. Instances that the cloud
 	// does not know are missing from the result.
-	Fate(ctx context.Context, ids []string) (gone map[string]bool, err error)
+	Terminated(ctx context.Context, ids []string) (gone map[string]bool, err error)
 }
 
 // Config configures a Controller.
 type Config struct {
 	Interval time.Duration // average time between passes
-	// Patience is how long to wait for another node to create a cluster, or to admit this node.
+	// PeerTimeout is how long to wait for another node to create a cluster, or to admit this node.
 	// After that, the other node is considered dead.
-	Patience time.Duration
-	Logger   *slog.Logger
-	Say      func(string) // receives the current activity, for `systemctl status`
+	PeerTimeout time.Duration
+	Logger      *slog.Logger
+	SetStatus   func(string) // receives the current activity, for `systemctl status`
 }
 
 // Controller runs auto-join on one instance.
@@ -122,7 +122,7 @@ func (c *Controller) reconcile(ctx context.Context) (more bool) {
 		c.reportError(ctx, err)
 		return false
 	}
-	next, reason := plan(obs, c.cfg.Patience)
+	next, reason := plan(obs, c.cfg.PeerTimeout)
 	c.reportActivity(reason, obs.record)
 	more, err = c.execute(ctx, next, obs)
 	if next == actionJoin && err != nil && obs.record.rank() == rankEstablished {
@@ -134,7 +134,7 @@ func (c *Controller) reconcile(ctx context.Context) (more bool) {
 
 func (c *Controller) observe(ctx context.Context) (observation, error) {
 	startedAt := time.Now()
-	local, err := c.orchd.Look(ctx)
+	local, err := c.orchd.ReadStatus(ctx)
 	if err != nil {
 		return observation{}, err
 	}
@@ -162,7 +162,7 @@ func (c *Controller) observe(ctx context.Context) (observation, error) {
 }
 
 func (c *Controller) anyNodeResponds(ctx context.Context, record Record) bool {
-	return slices.ContainsFunc(record.Nodes, func(p Peer) bool { return c.cloud.Answers(ctx, p.Addr, record.Token) == nil })
+	return slices.ContainsFunc(record.Nodes, func(p Peer) bool { return c.cloud.Probe(ctx, p.Addr, record.Token) == nil })
 }
 
 func (c *Controller) execute(ctx context.Context, next action, obs observation) (more bool, err error) {
@@ -177,10 +177,10 @@ func (c *Controller) execute(ctx context.Context, next action, obs observation) 
 	case actionJoin:
 		return true, c.join(ctx, obs.record)
 	case actionAbandon:
-		if time.Since(obs.startedAt) >= c.cfg.Patience/2 {
+		if time.Since(obs.startedAt) >= c.cfg.PeerTimeout/2 {
 			return true, nil // the observation is stale: the cluster may be established by now
 		}
-		return true, c.joiner.GiveUp(ctx)
+		return true, c.joiner.Abandon(ctx)
 	case actionPublish:
 		record, err := c.currentRecord(ctx, obs)
 		record.Number = obs.record.Number + 1
@@ -206,7 +206,7 @@ func (c *Controller) join(ctx context.Context, record Record) error {
 	for _, p := range record.Nodes {
 		err := c.joiner.Join(ctx, p.Addr, record.Token)
 		if errors.Is(err, ErrInitInterrupted) {
-			return c.joiner.GiveUp(ctx)
+			return c.joiner.Abandon(ctx)
 		}
 		if err == nil {
 			return nil
@@ -223,7 +223,7 @@ func (c *Controller) reportActivity(activity string, record Record) {
 	}
 	c.activity, c.lastError = activity, ""
 	c.cfg.Logger.Info(activity, "notice", record.Number)
-	c.cfg.Say(activity)
+	c.cfg.SetStatus(activity)
 }
 
 // reportError logs and publishes the error of the current activity when it changes. The activity is
@@ -240,5 +240,5 @@ func (c *Controller) reportError(ctx context.Context, err error) {
 	if err != nil {
 		c.cfg.Logger.Warn("failed, will retry: "+c.activity, "reason", err)
 	}
-	c.cfg.Say(c.activity + text)
+	c.cfg.SetStatus(c.activity + text)
 }

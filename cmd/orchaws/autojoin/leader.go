@@ -41,14 +41,14 @@ func (c *Controller) currentRecord(ctx context.Context, obs observation) (Record
 	}
 
 	if !obs.ownsRecord() {
-		record.Maker, record.Restores = obs.Node, 0
+		record.Creator, record.Restores = obs.Node, 0
 	}
 
 	record.Cluster = obs.Cluster
 	record.Nodes = nil
 	record.Votes = obs.Votes
 	record.Invitation = invitation
-	record.Settled = obs.isEstablished(c.cfg.Patience)
+	record.Settled = obs.isEstablished(c.cfg.PeerTimeout)
 
 	for _, p := range obs.Nodes {
 		if !p.Dead {
@@ -64,7 +64,7 @@ func (c *Controller) currentRecord(ctx context.Context, obs observation) (Record
 // created with 'orchctl token rotate'.
 func renewalTime(i Invitation) time.Time {
 	now := time.Now()
-	return now.Add(i.Ends.Sub(now) * 3 / 4)
+	return now.Add(i.Expires.Sub(now) * 3 / 4)
 }
 
 // deadNodes holds the result of the last query to the cloud about dead nodes.
@@ -105,7 +105,7 @@ func (c *Controller) checkDeadNodes(ctx context.Context, obs observation) error 
 }
 
 func (c *Controller) removeTerminated(ctx context.Context, self string, ids []string) error {
-	gone, err := c.cloud.Fate(ctx, append(ids, self))
+	gone, err := c.cloud.Terminated(ctx, append(ids, self))
 	if err != nil {
 		return err
 	}

@@ -24,7 +24,7 @@ type fakeLeader struct {
 	cloudCalls    int
 }
 
-func (l *fakeLeader) Look(context.Context) (NodeStatus, error) {
+func (l *fakeLeader) ReadStatus(context.Context) (NodeStatus, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return NodeStatus{Node: "a", Cluster: "c", Leader: "a", Nodes: slices.Clone(l.nodes), Votes: 3}, nil
@@ -35,7 +35,7 @@ func (l *fakeLeader) Invite(_ context.Context, fresh bool) (Invitation, error) {
 	defer l.mu.Unlock()
 	if fresh {
 		l.tokensCreated++
-		l.token = Invitation{Token: fmt.Sprintf("made %d", l.tokensCreated), Uses: 64, Ends: time.Now().Add(72 * time.Hour)}
+		l.token = Invitation{Token: fmt.Sprintf("made %d", l.tokensCreated), Uses: 64, Expires: time.Now().Add(72 * time.Hour)}
 	}
 	return l.token, nil
 }
@@ -48,9 +48,9 @@ func (l *fakeLeader) Remove(_ context.Context, id string) error {
 	return nil
 }
 
-func (l *fakeLeader) Answers(context.Context, string, string) error { return nil }
+func (l *fakeLeader) Probe(context.Context, string, string) error { return nil }
 
-func (l *fakeLeader) Fate(context.Context, []string) (map[string]bool, error) {
+func (l *fakeLeader) Terminated(context.Context, []string) (map[string]bool, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.cloudCalls++
@@ -64,7 +64,7 @@ func runLeader(t *testing.T, l *fakeLeader, script func(t *testing.T, sim *simul
 	synctest.Test(t, func(t *testing.T) {
 		sim, status := newSimulation(1, time.Millisecond), ""
 		if l.token.Token == "" {
-			l.token = Invitation{Token: "first", Uses: 16, Ends: time.Now().Add(24 * time.Hour)}
+			l.token = Invitation{Token: "first", Uses: 16, Expires: time.Now().Add(24 * time.Hour)}
 		}
 		setStatus := func(s string) {
 			l.mu.Lock()
@@ -73,10 +73,10 @@ func runLeader(t *testing.T, l *fakeLeader, script func(t *testing.T, sim *simul
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		controller := New(Config{
-			Interval: 30 * time.Second,
-			Patience: 2 * time.Minute,
-			Logger:   slog.New(slog.DiscardHandler),
-			Say:      setStatus,
+			Interval:    30 * time.Second,
+			PeerTimeout: 2 * time.Minute,
+			Logger:      slog.New(slog.DiscardHandler),
+			SetStatus:   setStatus,
 		}, sim, l, l, l)
 		done := make(chan error)
 		go func() { done <- controller.Run(ctx) }()
@@ -109,15 +109,15 @@ func TestTokenIsRenewed(t *testing.T) {
 		}
 		for range 10 * 24 {
 			advance(time.Hour)
-			if record := currentRecord(); time.Until(record.Ends) < 5*time.Hour {
-				t.Fatalf("the token expires at %s, in less than 5 hours", record.Ends)
+			if record := currentRecord(); time.Until(record.Expires) < 5*time.Hour {
+				t.Fatalf("the token expires at %s, in less than 5 hours", record.Expires)
 			}
 		}
 		if l.tokensCreated < 4 || l.tokensCreated > 6 {
 			t.Errorf("%d tokens were created in 10 days, want 4 to 6", l.tokensCreated)
 		}
 		before := l.tokensCreated
-		l.token = Invitation{Token: "user token", Uses: 1, Ends: time.Now().Add(time.Hour)}
+		l.token = Invitation{Token: "user token", Uses: 1, Expires: time.Now().Add(time.Hour)}
 		advance(30 * time.Minute)
 		if currentRecord(); l.tokensCreated != before {
 			t.Error("the user's token was replaced after half an hour")

@@ -69,7 +69,7 @@ func (o observation) isEstablished(timeout time.Duration) bool {
 // ownsRecord reports whether the record describes this node's cluster, or is this node's claim.
 func (o observation) ownsRecord() bool {
 	if o.record.Cluster == "" {
-		return o.record.Maker == o.Node
+		return o.record.Creator == o.Node
 	}
 	return o.record.Cluster == o.Cluster
 }
@@ -107,7 +107,7 @@ func plan(obs observation, timeout time.Duration) (action, string) {
 	case ownRank > recordRank && (ownRank == rankEstablished || obs.record.Number == 0 || obs.unchangedFor >= timeout):
 		return actionPublish, "publishing a record for this cluster"
 	case ownRank > recordRank:
-		return actionWait, fmt.Sprintf("%s may be creating another cluster; waiting for it", obs.record.Maker)
+		return actionWait, fmt.Sprintf("%s may be creating another cluster; waiting for it", obs.record.Creator)
 	case obs.reachable:
 		return actionAbandon, fmt.Sprintf("abandoning this cluster, which has no data to lose, to join cluster %s", obs.record.Cluster)
 	}
@@ -121,12 +121,12 @@ func planWithoutCluster(obs observation, timedOut bool) (action, string) {
 	switch {
 	case record.Number == 0:
 		return actionClaim, "claiming cluster creation: no other node has claimed it"
-	case record.Cluster == "" && record.Maker == obs.Node:
+	case record.Cluster == "" && record.Creator == obs.Node:
 		return actionCreate, "creating the cluster"
 	case record.rank() < rankEstablished && timedOut:
-		return actionClaim, fmt.Sprintf("claiming cluster creation: %s did not create its cluster in time", record.Maker)
+		return actionClaim, fmt.Sprintf("claiming cluster creation: %s did not create its cluster in time", record.Creator)
 	case record.Cluster == "":
-		return actionWait, fmt.Sprintf("waiting for %s to create the cluster", record.Maker)
+		return actionWait, fmt.Sprintf("waiting for %s to create the cluster", record.Creator)
 	}
 	return actionJoin, fmt.Sprintf("joining cluster %s", record.Cluster)
 }

@@ -15,7 +15,7 @@ import (
 // which then creates the cluster. The cluster's leader keeps it up to date.
 type Record struct {
 	Number  int    `json:"-"`       // starts at 1; the highest number is current; 0 means no record
-	Maker   string `json:"maker"`   // the node that created the record
+	Creator string `json:"maker"`   // the node that created the record
 	Cluster string `json:"cluster"` // empty while the cluster is being created
 	Nodes   []Peer `json:"nodes"`
 	Votes   int    `json:"votes"` // number of voters
@@ -35,9 +35,9 @@ type Peer struct {
 
 // Invitation holds the credentials for joining a cluster. All fields are secret.
 type Invitation struct {
-	Token string    `json:"token"`
-	Ends  time.Time `json:"ends"` // when the token expires
-	Uses  int       `json:"-"`
+	Token   string    `json:"token"`
+	Expires time.Time `json:"ends"` // when the token expires
+	Uses    int       `json:"-"`
 	// Renew is when the token should be replaced, long before it expires.
 	Renew time.Time `json:"renew"`
 	// Key decrypts the secrets in a snapshot of the cluster if all of its disks are lost.
@@ -64,7 +64,7 @@ func ReadRecord(ctx context.Context, store Store, number int) (Record, error) {
 		return Record{}, fmt.Errorf("read auto-join record %d: %w", number, err)
 	}
 	record := Record{}
-	if err := json.Unmarshal(text, &record); err != nil || record.Maker == "" {
+	if err := json.Unmarshal(text, &record); err != nil || record.Creator == "" {
 		return Record{}, fmt.Errorf("auto-join record %d is invalid (%w); delete it", number, cmp.Or(err, errors.New("it names no creator")))
 	}
 	record.Number = number
@@ -93,7 +93,7 @@ func Newest(ctx context.Context, store Store, from int) (Record, error) {
 // Claim creates the record after newest, which announces that node is about to create a cluster. It
 // returns fs.ErrExist if another node was first.
 func Claim(ctx context.Context, store Store, newest Record, node string, restores int) error {
-	return writeRecord(ctx, store.Create, Record{Number: newest.Number + 1, Maker: node, Restores: restores})
+	return writeRecord(ctx, store.Create, Record{Number: newest.Number + 1, Creator: node, Restores: restores})
 }
 
 func writeRecord(ctx context.Context, write func(context.Context, int, []byte) error, record Record) error {

@@ -118,7 +118,7 @@ func (f *fakeInstance) reaches(id string) bool {
 	return o == f || o != nil && o.up && !o.partitioned && !f.partitioned
 }
 
-func (f *fakeInstance) Answers(ctx context.Context, addr, token string) error {
+func (f *fakeInstance) Probe(ctx context.Context, addr, token string) error {
 	return f.call(ctx, func() error {
 		if o := f.instances[addr]; !f.reaches(addr) || o.clusterID == "" || !strings.HasPrefix(token, o.clusterID) {
 			return errRejected
@@ -127,7 +127,7 @@ func (f *fakeInstance) Answers(ctx context.Context, addr, token string) error {
 	})
 }
 
-func (f *fakeInstance) Fate(ctx context.Context, ids []string) (gone map[string]bool, err error) {
+func (f *fakeInstance) Terminated(ctx context.Context, ids []string) (gone map[string]bool, err error) {
 	gone = map[string]bool{}
 	return gone, f.call(ctx, func() error {
 		for _, id := range ids {
@@ -158,7 +158,7 @@ func (f *fakeInstance) leader(c *fakeCluster) string {
 	return reachable[0]
 }
 
-func (f *fakeInstance) Look(ctx context.Context) (status NodeStatus, err error) {
+func (f *fakeInstance) ReadStatus(ctx context.Context) (status NodeStatus, err error) {
 	return status, f.call(ctx, func() error {
 		status = NodeStatus{Node: f.id}
 		c := f.clusters[f.clusterID]
@@ -179,7 +179,7 @@ func (f *fakeInstance) Invite(ctx context.Context, fresh bool) (i Invitation, er
 		if fresh && f.leader(f.clusters[f.clusterID]) == "" {
 			return errRejected
 		}
-		i = Invitation{Token: f.clusterID + " token", Uses: 9, Ends: time.Now().Add(24 * time.Hour)}
+		i = Invitation{Token: f.clusterID + " token", Uses: 9, Expires: time.Now().Add(24 * time.Hour)}
 		return nil
 	})
 }
@@ -247,7 +247,7 @@ func (f *fakeInstance) Join(ctx context.Context, addr, token string) error {
 	})
 }
 
-func (f *fakeInstance) GiveUp(ctx context.Context) error {
+func (f *fakeInstance) Abandon(ctx context.Context) error {
 	return f.call(ctx, func() error {
 		if c := f.clusters[f.clusterID]; c != nil && c.services > 0 {
 			panic("a cluster with a service was abandoned")
@@ -272,10 +272,10 @@ func (sim *simulation) start(id string) {
 	ctx, cancel := context.WithCancel(context.Background())
 	instance.up, instance.cancel, instance.done = true, cancel, make(chan struct{})
 	controller := New(Config{
-		Interval: 5 * time.Second,
-		Patience: 2 * time.Minute,
-		Logger:   slog.New(slog.DiscardHandler),
-		Say:      func(string) {},
+		Interval:    5 * time.Second,
+		PeerTimeout: 2 * time.Minute,
+		Logger:      slog.New(slog.DiscardHandler),
+		SetStatus:   func(string) {},
 	}, sim, instance, instance, instance)
 	go func(ended chan struct{}) {
 		defer close(ended)

@@ -101,7 +101,7 @@ func TestFateReportsTerminatedInstances(t *testing.T) {
 		return `<item><reservationId>r-1</reservationId><instancesSet><item><instanceId>` + id + `</instanceId><instanceState><code>48</code><name>` + state + `</name></instanceState></item></instancesSet></item>`
 	}
 	response = `<DescribeInstancesResponse xmlns="http://ec2.amazonaws.com/doc/2016-11-15/"><reservationSet>` + item("i-0123456789abcdef0", "running") + item("i-0123456789abcdef1", "terminated") + `</reservationSet></DescribeInstancesResponse>`
-	gone, err := x.Fate(t.Context(), []string{"i-0123456789abcdef0", "n1", "i-0123456789abcdef1", "i-0123456789abcdef2"})
+	gone, err := x.Terminated(t.Context(), []string{"i-0123456789abcdef0", "n1", "i-0123456789abcdef1", "i-0123456789abcdef2"})
 	if want := "map[i-0123456789abcdef0:false i-0123456789abcdef1:true n1:false]"; err != nil || fmt.Sprint(gone) != want {
 		t.Errorf("%v, %v; want %s", gone, err, want)
 	}
@@ -109,11 +109,11 @@ func TestFateReportsTerminatedInstances(t *testing.T) {
 		t.Errorf("queries = %q, want one with only instance IDs", queries)
 	}
 	status, response = http.StatusForbidden, `<Response><Errors><Error><Code>UnauthorizedOperation</Code><Message>You may not.</Message></Error></Errors></Response>`
-	if _, err := x.Fate(t.Context(), []string{"i-0123456789abcdef0"}); err == nil ||
+	if _, err := x.Terminated(t.Context(), []string{"i-0123456789abcdef0"}); err == nil ||
 		err.Error() != "describe instances: UnauthorizedOperation: You may not." {
 		t.Error(err)
 	}
-	if gone, err := x.Fate(t.Context(), []string{"n1"}); err != nil || gone["n1"] {
+	if gone, err := x.Terminated(t.Context(), []string{"n1"}); err != nil || gone["n1"] {
 		t.Errorf("result for a non-EC2 ID = %v, %v; want not terminated", gone, err)
 	}
 }

@@ -39,8 +39,8 @@ type elasticIP struct {
 // its own.
 type SecondaryAddress struct{ Instance, Interface, Primary, Private string }
 
-// Points returns the IDs of the instances that currently have one of the Elastic IPs.
-func (a *Addresses) Points(ctx context.Context) (instanceIDs []string, err error) {
+// Published returns the IDs of the instances that currently have one of the Elastic IPs.
+func (a *Addresses) Published(ctx context.Context) (instanceIDs []string, err error) {
 	list, err := a.list(ctx)
 	for _, x := range list {
 		if x.Instance != "" {
@@ -50,9 +50,9 @@ func (a *Addresses) Points(ctx context.Context) (instanceIDs []string, err error
 	return instanceIDs, err
 }
 
-// Point moves Elastic IPs from other instances to the given ones, one to each. Addresses that are
+// Publish moves Elastic IPs from other instances to the given ones, one to each. Addresses that are
 // already on one of them stay, so their connections are not interrupted.
-func (a *Addresses) Point(ctx context.Context, instanceIDs []string) (changed bool, err error) {
+func (a *Addresses) Publish(ctx context.Context, instanceIDs []string) (changed bool, err error) {
 	list, err := a.list(ctx)
 	if err != nil || !slices.ContainsFunc(list, func(x elasticIP) bool { return !slices.Contains(instanceIDs, x.Instance) }) {
 		return false, err

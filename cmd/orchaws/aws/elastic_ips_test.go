@@ -54,7 +54,7 @@ func TestElasticIPsMoveOnlyFromLostInstances(t *testing.T) {
 	a := NewAddresses(x, "ours")
 	point := func(want string, changed bool, to ...string) {
 		t.Helper()
-		moved, err := a.Point(t.Context(), to)
+		moved, err := a.Publish(t.Context(), to)
 		got := strings.Join([]string{ec2.InstanceFor("192.0.2.1"), ec2.InstanceFor("192.0.2.2"), ec2.InstanceFor("192.0.2.3")}, " ")
 		if err != nil || moved != changed || got != want {
 			t.Errorf("Point(%q) = %t, %v; addresses at %q, want %q", to, moved, err, got, want)
@@ -66,24 +66,24 @@ func TestElasticIPsMoveOnlyFromLostInstances(t *testing.T) {
 	point(id(3)+" "+id(2)+" ", false, id(1), id(2), id(3)) // the instance is back, but no address moves for that
 	ec2.Terminate(id(2))
 	point(id(3)+" "+id(1)+" ", true, id(1), id(3))
-	if at, err := a.Points(t.Context()); err != nil || !slices.Equal(at, []string{id(3), id(1)}) {
+	if at, err := a.Published(t.Context()); err != nil || !slices.Equal(at, []string{id(3), id(1)}) {
 		t.Errorf("Points = %q, %v; want instances 3 and 1", at, err)
 	}
-	if moved, err := a.Point(t.Context(), []string{id(1)}); moved || err != nil {
+	if moved, err := a.Publish(t.Context(), []string{id(1)}); moved || err != nil {
 		t.Errorf("one instance for two addresses: %t, %v; want no change", moved, err)
 	}
 	ec2.Refuse("AssociateAddress", true)
-	if moved, err := a.Point(t.Context(), []string{id(1), "i-0123456789abcdef0"}); moved || err == nil ||
+	if moved, err := a.Publish(t.Context(), []string{id(1), "i-0123456789abcdef0"}); moved || err == nil ||
 		!strings.Contains(err.Error(), "free secondary private address for 192.0.2.1") {
 		t.Errorf("instance without a secondary address: %t, %v; want an error", moved, err)
 	}
 	ec2.Attach(testutil.Interface{ID: "eni-2", Instance: id(4), Primary: "10.0.2.4", Second: "10.0.2.5"}) // the replacement instance
-	if moved, err := a.Point(t.Context(), []string{id(1), id(4)}); moved || err == nil ||
+	if moved, err := a.Publish(t.Context(), []string{id(1), id(4)}); moved || err == nil ||
 		!strings.Contains(err.Error(), "associate 192.0.2.1 with "+id(4)+": UnauthorizedOperation") {
 		t.Errorf("without permission: %t, %v; want UnauthorizedOperation", moved, err)
 	}
 	ec2.Refuse("DescribeAddresses", true)
-	if _, err := a.Points(t.Context()); err == nil || !strings.Contains(err.Error(), "describe addresses: UnauthorizedOperation") {
+	if _, err := a.Published(t.Context()); err == nil || !strings.Contains(err.Error(), "describe addresses: UnauthorizedOperation") {
 		t.Error(err)
 	}
 }

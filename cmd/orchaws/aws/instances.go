@@ -69,9 +69,9 @@ const (
 // (https://docs.aws.amazon.com/AWSEC2/latest/UserGuide/resource-ids.html).
 var instanceIDRE = regexp.MustCompile(`^i-[0-9a-f]{8,17}$`)
 
-// Fate reports for each instance whether it is terminated. Instances that EC2 does not know are
+// Terminated reports for each instance whether it is terminated. Instances that EC2 does not know are
 // omitted from the result. IDs that are not EC2 instance IDs are reported as not terminated.
-func (c *Instances) Fate(ctx context.Context, ids []string) (map[string]bool, error) {
+func (c *Instances) Terminated(ctx context.Context, ids []string) (map[string]bool, error) {
 	gone := map[string]bool{}
 	for _, id := range ids {
 		if !instanceIDRE.MatchString(id) {

@@ -52,7 +52,7 @@ func serveStages(t *testing.T) stages {
 // logIn makes orchctl a user with that scope.
 func (s stages) logIn(name string, projects ...string) {
 	user := fsm.User{Name: name, Role: fsm.RoleDeploy, Key: name, Projects: fsm.NewUserScope(projects...)}
-	clitest.Propose(s.t, s.FakeLeader, fsm.Grant{Person: user})
+	clitest.Propose(s.t, s.FakeLeader, fsm.Grant{User: user})
 	socket, err := net.Listen("unix", name+".sock")
 	if err != nil {
 		s.t.Fatal(err)

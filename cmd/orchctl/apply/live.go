@@ -74,7 +74,7 @@ func LiveAddresses(s api.ServiceStatus, nodes []api.NodeInfo, certificates []api
 		}
 
 		for _, route := range s.Routes {
-			if !s.Inside {
+			if !s.Private {
 				list = append(list, scheme+host+strings.TrimSuffix(route, "/"))
 			}
 		}

@@ -18,8 +18,8 @@ func TestLiveAddresses(t *testing.T) {
 	for want, s := range map[string]api.ServiceStatus{
 		"https://a.shop.test http://new.test": {Hosts: []string{"a.shop.test", "new.test"}, Routes: root},
 		"http://10.0.0.2:8080/api":            {Routes: []string{"/api"}},
-		"port 5432 of every node":             {Inside: true, Ports: []appspec.PublishedPort{{Public: 5432}}},
-		"":                                    {Name: "db", Inside: true, Routes: root, ContainerPort: 5432},
+		"port 5432 of every node":             {Private: true, Ports: []appspec.PublishedPort{{Public: 5432}}},
+		"":                                    {Name: "db", Private: true, Routes: root, ContainerPort: 5432},
 	} {
 		if got := strings.Join(LiveAddresses(s, nodes, certificates), " "); got != want {
 			t.Errorf("addresses = %q, want %q", got, want)

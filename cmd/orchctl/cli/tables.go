@@ -150,7 +150,7 @@ func Addresses(v api.ServiceStatus) (list []string) {
 
 func hostsOf(v api.ServiceStatus) []string {
 	switch {
-	case v.Inside:
+	case v.Private:
 		return nil
 	case len(v.Hosts) == 0:
 		return []string{"*"}

@@ -24,7 +24,7 @@ func wantLines(t *testing.T, table string, want ...string) {
 func TestServiceTable(t *testing.T) {
 	services := []api.ServiceStatus{
 		{Name: "db", Project: "shop", State: api.StateHealthy, Ready: 1, Desired: 1, Image: "pg@sha256:" + strings.Repeat("ab", 32),
-			Inside: true, ContainerPort: 5432, Created: time.Now().AddDate(0, 0, -31).Add(-2 * time.Hour)},
+			Private: true, ContainerPort: 5432, Created: time.Now().AddDate(0, 0, -31).Add(-2 * time.Hour)},
 		{Name: "web", State: api.StateCrashing, Cause: "web/1:\t\x1b[2Jexit\ncode 1", Desired: 2, Image: "web:1", Min: 1, Max: 3,
 			Hosts: []string{"a.example", "b.example"}, Routes: []string{"/api"}, ScaleReason: "manually scaled to 2",
 			Ports: []appspec.PublishedPort{{Public: 8080, Container: 80}, {Public: 22, Container: 22, Address: appspec.LoopbackAddress}}},

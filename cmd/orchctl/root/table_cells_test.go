@@ -44,7 +44,7 @@ func TestValuesStayInTheirCells(t *testing.T) {
 		{"volume ls", "/v1/volumes", []api.VolumeInfo{{Name: "data", Message: x}}, 1},
 		{"registry list", "/v1/registries", []api.RegistryInfo{{User: x, By: x}}, 2},
 		{"images", "/v1/images", []api.ImageInfo{{Name: x, Key: "1:ab"}}, 1},
-		{"trust", "/v1/trust", api.Trust{People: []api.UserInfo{{Name: x, Role: fsm.RoleRead}}}, 1},
+		{"trust", "/v1/trust", api.Trust{Users: []api.UserInfo{{Name: x, Role: fsm.RoleRead}}}, 1},
 		{"calls", "/v1/calls", api.Calls{Calls: []api.Call{{Caller: x}}}, 1},
 		{"apply -f web.yaml --dry-run", "/v1/plan", plan, 3},
 	} {

@@ -63,7 +63,7 @@ func readNextCheckpoint(ctx context.Context, s state, r *http.Request) (*nextChe
 func entryServices(services []api.ServiceStatus) []api.ServiceStatus {
 	var routed, published []api.ServiceStatus
 	for _, s := range services {
-		if !s.Inside {
+		if !s.Private {
 			routed = append(routed, s)
 		} else if len(s.Ports) > 0 {
 			published = append(published, s)

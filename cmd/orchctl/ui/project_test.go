@@ -128,8 +128,8 @@ func TestTrafficIsSummedByTime(t *testing.T) {
 func TestRequestsCountWhereTheyEnterAProject(t *testing.T) {
 	services := []api.ServiceStatus{
 		{Name: "routed"},
-		{Name: "published", Inside: true, Ports: []appspec.PublishedPort{{Public: 9000}}},
-		{Name: "private", Inside: true},
+		{Name: "published", Private: true, Ports: []appspec.PublishedPort{{Public: 9000}}},
+		{Name: "private", Private: true},
 	}
 	for i, want := range services {
 		if got := entryServices(services[i:]); len(got) != 1 || got[0].Name != want.Name {

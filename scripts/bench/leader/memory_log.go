@@ -66,8 +66,8 @@ func (l *memoryLog) Members() (all []control.Member) {
 	return all
 }
 
-// Kick implements control.Members.
-func (l *memoryLog) Kick() <-chan struct{} { return nil }
+// Changed implements control.Members.
+func (l *memoryLog) Changed() <-chan struct{} { return nil }
 
 // Report implements control.Peers.
 func (l *memoryLog) Report(context.Context, string) (control.Report, error) {

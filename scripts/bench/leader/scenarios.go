@@ -56,7 +56,7 @@ func newState(nodes, rows, perService int) *fsm.State {
 		name := fmt.Sprintf("s%04d", from/perService)
 		spec := appspec.Spec{Name: name, Image: name + ":1", Hosts: []string{name + ".example.com"}, Scale: appspec.Scale{Min: n, Max: n}}.WithDefaults()
 		sv := fsm.Service{
-			Name: name, Spec: spec, Index: 1, Added: now - hour, Inside: from/perService + 1,
+			Name: name, Spec: spec, Index: 1, Added: now - hour, AddressNumber: from/perService + 1,
 			Revisions: []fsm.Revision{{Number: 1, Build: 1, Spec: spec, At: now - hour, Outcome: fsm.Good, Ended: now - hour}},
 			Decision:  fsm.Decision{Desired: n, At: now - hour},
 		}
@@ -72,11 +72,11 @@ func newState(nodes, rows, perService int) *fsm.State {
 			})
 		}
 		s.Certificates = append(s.Certificates, fsm.Certificate{
-			Names: []string{name + ".example.com"}, Own: from%2 == 0, Since: now,
+			Names: []string{name + ".example.com"}, Uploaded: from%2 == 0, Since: now,
 			Pair: fsm.KeyPair{Chain: []byte{1}, Key: "sealed", From: now, Until: now + 24*hour},
 		})
 	}
-	s.Inside = len(s.Services)
+	s.LastAddressNumber = len(s.Services)
 	return s
 }
 

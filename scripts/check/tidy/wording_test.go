@@ -39,8 +39,6 @@ var releasedSpellings = []string{
 	"can not run on",                 // fsm.ReasonCannotRun
 	"roll-out-failed",                // an event kind
 	`"folder"`, "folder=", "$folder", // a log key, and a key in the settings of deploy/database
-	"Folder:", ".Folder", "Folder   string", // discovery.Config
-	"Heir",                  // a deprecated field of engine.Spec and worker.Spec
 	"can not get logs",      // Docker's message
 	`"mending,`, `"mended,`, // JSON keys of chaos records
 	"leader-killed-in-roll-out", "roll-out-while-alone", `"roll-out"`, "| roll-out |", // chaos cases

@@ -71,8 +71,8 @@ func passingFinalState(t *testing.T, id string) FinalState {
 		s.Containers = append(s.Containers, fsm.Container{Service: serviceName, Number: i + 1, Generation: 1, Node: n, Port: 8201 + i, Status: true, Desired: fsm.Running, Observed: fsm.Running, Build: 1, Created: 1, Index: 1})
 	}
 	s.Services = []fsm.Service{
-		{Name: serviceName, Inside: 1, Revisions: []fsm.Revision{{Number: 1, Build: 1, Outcome: fsm.Good}}},
-		{Name: ledgerName, Inside: 2, Revisions: []fsm.Revision{{Number: 6, Build: 1, Why: "b-1"}, {Number: 7, Build: 1, Why: "a-2"}}},
+		{Name: serviceName, AddressNumber: 1, Revisions: []fsm.Revision{{Number: 1, Build: 1, Outcome: fsm.Good}}},
+		{Name: ledgerName, AddressNumber: 2, Revisions: []fsm.Revision{{Number: 6, Build: 1, Why: "b-1"}, {Number: 7, Build: 1, Why: "a-2"}}},
 	}
 	sv := &s.Services[0]
 	sv.Spec.Scale, sv.Decision.Desired = appspec.Scale{Min: 1, Max: 9, RequestsPerContainer: 800, Window: appspec.Duration(time.Minute)}, 3
@@ -80,7 +80,7 @@ func passingFinalState(t *testing.T, id string) FinalState {
 	for at := range int64(20) { // the cluster has its own clock
 		sv.Buckets = append(sv.Buckets, fsm.Bucket{Second: 400 + at, Count: 100})
 	}
-	s.Inside = 2
+	s.LastAddressNumber = 2
 	number := int(id[1] - '0')
 	return FinalState{Node: id, State: s, Bytes: []byte("state"),
 		Containers: []Container{{Name: "orch-" + id, Service: serviceName, Number: number, Port: 8200 + number}}}

@@ -192,7 +192,7 @@ func TestElasticIPMovesOffLostMachine(t *testing.T) {
 	a.waitForCluster(60*time.Second, machines...)
 	name, err := dns.New(actsDomain, d.Addr, d.Key)
 	if err == nil {
-		_, err = name.Point(a.ctx, []string{public1, public2})
+		_, err = name.Publish(a.ctx, []string{public1, public2})
 	}
 	if err != nil {
 		t.Fatal(err)

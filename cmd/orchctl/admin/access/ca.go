@@ -58,7 +58,7 @@ func (a Commands) rotateCA(ctx context.Context, c *api.Client) error {
 	}
 
 	return a.PrintResult(map[string]bool{"rotating": true}, "CA rotation started. Run 'orchctl trust' to see its progress.%s%s",
-		renewed, newBundlesAdvice(before.People, own))
+		renewed, newBundlesAdvice(before.Users, own))
 }
 
 // newBundlesAdvice lists the commands that give each user a new bundle. It skips own, whose context

@@ -28,7 +28,7 @@ func (a Commands) revoke(ctx context.Context, c *api.Client, args []string) erro
 		return err
 	}
 
-	granted := validGrantsOf(name, trust.People, time.Now())
+	granted := validGrantsOf(name, trust.Users, time.Now())
 	err = a.PrintResult(map[string]any{"revoked": name, "unconfirmed": o.Unconfirmed, "granted": granted},
 		"revoked access for %s%s", name, DescribeUnconfirmed(o))
 
@@ -45,7 +45,7 @@ func (a Commands) revoke(ctx context.Context, c *api.Client, args []string) erro
 		fmt.Fprintf(a.Stderr, "    orchctl revoke %s  # %s, granted by %s\n", u.Name, u.Role, u.By)
 	}
 
-	if slices.ContainsFunc(trust.People, func(u api.UserInfo) bool {
+	if slices.ContainsFunc(trust.Users, func(u api.UserInfo) bool {
 		return u.Name == name && u.Role == fsm.RoleAdmin && u.Projects == ""
 	}) {
 		fmt.Fprintf(a.Stderr, "warning: as an admin, %s may have read the join token; replace it:\n"+

@@ -58,10 +58,10 @@ func trustTable(w io.Writer, t api.Trust) {
 		cli.Fprintf(w, "Pending\t%s\n", t.Pending)
 	}
 
-	if len(t.People) > 0 {
+	if len(t.Users) > 0 {
 		fmt.Fprintln(w, "\nUSER\tROLE\tEXPIRES\tGRANTED BY\tPROJECTS")
 	}
-	for _, p := range t.People {
+	for _, p := range t.Users {
 		projects := cmp.Or(strings.Join(p.Projects.Projects(), ","), "(all)")
 		cli.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", p.Name, p.Role, cli.FormatTime(p.Until), p.By, projects)
 	}

@@ -145,7 +145,7 @@ func readEABKey(file string, stdin io.Reader) (string, error) {
 // if there are none.
 func describeOverrides(i api.CertificateInfo) string {
 	kind := "certificate"
-	if !i.Own {
+	if !i.Uploaded {
 		kind = "uploaded certificate"
 	}
 
@@ -206,7 +206,7 @@ func certTable(w io.Writer, list api.CertificateList) {
 		if state == "ended" { // the API's value for an expired certificate
 			state = "expired"
 		}
-		if i.Own {
+		if i.Uploaded {
 			state += " (uploaded)"
 		}
 		cli.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n",

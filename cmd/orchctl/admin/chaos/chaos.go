@@ -143,7 +143,7 @@ func (a invocation) runChaos(cmd *cobra.Command, c *api.Client, opts chaosOption
 	var requests []api.ChaosRequest
 	for _, f := range opts.faults {
 		o := opts.requestFor(f)
-		o.Try = true
+		o.DryRun = true
 		ctx, cancel := context.WithTimeout(cmd.Context(), a.Timeout)
 		t, err := c.Chaos(ctx, o)
 		cancel()
@@ -152,7 +152,7 @@ func (a invocation) runChaos(cmd *cobra.Command, c *api.Client, opts chaosOption
 		}
 
 		plan = append(plan, "  "+describeFault(t, opts.pause))
-		o.Try = false
+		o.DryRun = false
 		o.Service = t.Service
 		o.Number = t.Number
 		requests = append(requests, o)
@@ -219,7 +219,7 @@ func injectFault(ctx context.Context, c *api.Client, opts chaosOptions, o api.Ch
 	defer cancel()
 
 	dryRun := o
-	dryRun.Try = true
+	dryRun.DryRun = true
 	if result.ChaosTarget, err = waitForTarget(ctx, c, dryRun, opts.within); err != nil { // wait for recovery from the previous fault
 		return result, err
 	}

@@ -31,7 +31,8 @@ If the lost nodes can be restarted, do that instead, because it loses no data.`,
 					return err
 				}
 				if p.Refused != "" {
-					return fmt.Errorf("node %s (term %d, index %d): %s", p.Node, p.Holds.Term, p.Holds.Index, p.Refused)
+					return fmt.Errorf("node %s (term %d, index %d): %s", p.Node, p.Position.Term, p.Position.Index,
+						p.Refused)
 				}
 
 				if a.Output == "table" || !yes {
@@ -44,7 +45,7 @@ If the lost nodes can be restarted, do that instead, because it loses no data.`,
 					return err
 				}
 
-				p, err = c.Recover(ctx, api.RecoverRequest{ClusterID: p.ClusterID, Term: p.Holds.Term, Index: p.Holds.Index})
+				p, err = c.Recover(ctx, api.RecoverRequest{ClusterID: p.ClusterID, Term: p.Position.Term, Index: p.Position.Index})
 				if err != nil {
 					return err
 				}
@@ -63,16 +64,17 @@ If the lost nodes can be restarted, do that instead, because it loses no data.`,
 func recoveryTable(w io.Writer, p api.Recovery) {
 	cli.Fprintf(w, "Cluster\t%s (no leader)\nThis node\t%s\n", p.ClusterID, p.Node)
 	cli.Fprintf(w, "Local log\tends at term %d, index %d (index %d is known to be committed)\n",
-		p.Holds.Term, p.Holds.Index, p.Holds.Applied)
+		p.Position.Term, p.Position.Index, p.Position.Applied)
 	cli.Fprintf(w, "Local state\t%s, %s\n\n", cli.Plural(p.Services, "service"), cli.Plural(p.Rows, "container"))
 	fmt.Fprintln(w, "NODE\tRAFT ADDR\tVOTER\tREACHABLE\tLAST LOG ENTRY\tACTION")
-	cli.Fprintf(w, "%s\t\ttrue\ttrue\tterm %d, index %d\tbecome the leader\n", p.Node, p.Holds.Term, p.Holds.Index)
+	cli.Fprintf(w, "%s\t\ttrue\ttrue\tterm %d, index %d\tbecome the leader\n", p.Node, p.Position.Term,
+		p.Position.Index)
 	for _, m := range p.Members {
 		position, action := "unknown", "exclude (its unreplicated changes are lost)"
-		if m.Answers {
-			position, action = fmt.Sprintf("term %d, index %d", m.Holds.Term, m.Holds.Index), "set its log aside and follow"
+		if m.Reachable {
+			position, action = fmt.Sprintf("term %d, index %d", m.Position.Term, m.Position.Index), "set its log aside and follow"
 		}
-		cli.Fprintf(w, "%s\t%s\t%t\t%t\t%s\t%s\n", m.ID, m.Addr, m.Voter, m.Answers, position, action)
+		cli.Fprintf(w, "%s\t%s\t%t\t%t\t%s\t%s\n", m.ID, m.Addr, m.Voter, m.Reachable, position, action)
 	}
 	fmt.Fprintln(w, "\nChanges that only the excluded nodes acknowledged will be lost. If you can restart one of\nthose nodes, do that instead.")
 }

@@ -44,7 +44,7 @@ func TestProjectRemovalNamesWhatItChanges(t *testing.T) {
 			for name, scope := range map[string]fsm.UserScope{"main": "staging", "pr": "previews:staging",
 				"both": "previews:staging staging", "wide": "staging wiki", "other": "wiki", "root": ""} {
 				user := fsm.User{Name: name, Role: fsm.RoleDeploy, Key: name, Projects: scope}
-				commands = append(commands, fsm.Grant{Person: user})
+				commands = append(commands, fsm.Grant{User: user})
 			}
 			for _, c := range commands {
 				if _, err := l.ProposeHere(t.Context(), c); err != nil {
@@ -52,8 +52,8 @@ func TestProjectRemovalNamesWhatItChanges(t *testing.T) {
 				}
 			}
 			var trust api.Trust
-			for _, user := range l.View().Trust.People {
-				trust.People = append(trust.People, api.UserInfo{Name: user.Name, Projects: user.Projects})
+			for _, user := range l.View().Trust.Users {
+				trust.Users = append(trust.Users, api.UserInfo{Name: user.Name, Projects: user.Projects})
 			}
 			body, _ := json.Marshal(trust)
 			if err := os.Symlink("run/node1/orchd.sock", "n1.sock"); err != nil {

@@ -302,7 +302,7 @@ func removalEffects(ctx context.Context, c *api.Client, name string) (text strin
 	}
 
 	trust, err := c.Trust(ctx)
-	for _, user := range trust.People {
+	for _, user := range trust.Users {
 		switch kept := slices.DeleteFunc(user.Projects.Projects(), isDropped); {
 		case !user.Projects.HasPreviewsOf(name):
 		case len(kept) == 0:

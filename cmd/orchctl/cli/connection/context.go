@@ -153,7 +153,7 @@ func (b *Bundle) StoreRenewedCertificate(r api.Rotated) error {
 	if err != nil {
 		return err
 	}
-	if id.Person != b.Name || id.Cluster != b.ClusterID {
+	if id.User != b.Name || id.Cluster != b.ClusterID {
 		return fmt.Errorf("the certificate was issued for %s in cluster %s", id, id.Cluster)
 	}
 	next.Until = creds.Cert.NotAfter

@@ -131,7 +131,7 @@ func TestExpiredBundleVariable(t *testing.T) {
 		t.Fatal(err)
 	}
 	key, _ := pki.NewKey()
-	cert, err := ca.Sign(pki.Identity{Cluster: cluster, Person: "ci"}, key.Public(), then, time.Hour)
+	cert, err := ca.Sign(pki.Identity{Cluster: cluster, User: "ci"}, key.Public(), then, time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -72,7 +72,7 @@ func (l *FakeLeader) Propose(ctx context.Context, c fsm.Command) (any, error) {
 	return l.ProposeHere(ctx, c)
 }
 
-func (l *FakeLeader) Understood(context.Context, fsm.Command) error { return nil }
+func (l *FakeLeader) CheckSupported(context.Context, fsm.Command) error { return nil }
 
 func (l *FakeLeader) Init(context.Context, string) (api.Admission, error) {
 	return api.Admission{ClusterID: "c1", Nodes: []fsm.Node{{ID: "n1", APIAddr: "127.0.0.1:7480"}},
@@ -161,7 +161,7 @@ func (l *FakeLeader) Seal(s appspec.Spec) (appspec.Spec, error) {
 	})
 }
 
-func (l *FakeLeader) TakeVote(context.Context, string) error { return api.ErrNoLeader }
+func (l *FakeLeader) RemoveVoter(context.Context, string) error { return api.ErrNoLeader }
 
 func (l *FakeLeader) Probe(context.Context, api.RowRef) (v api.ProbeResult, err error) { return v, nil }
 func (l *FakeLeader) LeaderView(context.Context) (*fsm.State, error)                   { return l.View(), nil }

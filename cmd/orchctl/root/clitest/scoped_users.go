@@ -21,7 +21,7 @@ import (
 func ServeScopedUser(t *testing.T, c *VolumeCluster, configure func(*api.Backend)) *api.Client {
 	t.Helper()
 	c.Commit(fsm.PutProject{Name: "staging", Isolated: true, Settings: fsm.ProjectSettings{Hosts: []string{"*.staging.test"}, Ports: []int{6000, 6001}}})
-	c.Commit(fsm.Grant{Person: fsm.User{Name: "ci", Role: fsm.RoleAdmin, Key: "k", Projects: "staging"}})
+	c.Commit(fsm.Grant{User: fsm.User{Name: "ci", Role: fsm.RoleAdmin, Key: "k", Projects: "staging"}})
 	socket, err := net.Listen("unix", "ci.sock")
 	if err != nil {
 		t.Fatal(err)
@@ -100,7 +100,7 @@ func (fakeContent) Image(_ context.Context, spec appspec.Spec, digest string) (a
 	return api.ResolvedImage{Image: fsm.Image{Digest: "sha256:public"}}, nil
 }
 
-func (fakeContent) AboutImage(context.Context, string) (api.ImageDetails, error) {
+func (fakeContent) InspectImage(context.Context, string) (api.ImageDetails, error) {
 	return api.ImageDetails{Layers: []string{"layer"}}, nil
 }
 func (fakeContent) PushImage(context.Context, api.ImageOffer) error         { return nil }
