@@ -20,7 +20,7 @@ import (
 	"orch/fsm"
 )
 
-// This file adapts the engines and consensus to what the worker and control packages need.
+// This file adapts the engines and consensus to what the runner and control packages need.
 
 // containerEngine is the interface that the Docker and process engines share.
 type containerEngine interface {
@@ -72,11 +72,11 @@ func newDocker(c Config) (containerEngine, error) {
 	return docker, nil
 }
 
-// workerEngineAdapter adds the worker's optional methods, which only Docker implements.
-type workerEngineAdapter struct{ containerEngine }
+// runnerEngineAdapter adds the runner's optional methods, which only Docker implements.
+type runnerEngineAdapter struct{ containerEngine }
 
 // RemoveAll removes a directory that containers have written to, even without root.
-func (e workerEngineAdapter) RemoveAll(ctx context.Context, dir string) error {
+func (e runnerEngineAdapter) RemoveAll(ctx context.Context, dir string) error {
 	if docker, ok := e.containerEngine.(*engine.Docker); ok {
 		return docker.RemoveAll(ctx, dir)
 	}
@@ -84,7 +84,7 @@ func (e workerEngineAdapter) RemoveAll(ctx context.Context, dir string) error {
 }
 
 // AdoptVolumes does nothing for processes, which have no anonymous volumes.
-func (e workerEngineAdapter) AdoptVolumes(ctx context.Context, id string) error {
+func (e runnerEngineAdapter) AdoptVolumes(ctx context.Context, id string) error {
 	if docker, ok := e.containerEngine.(*engine.Docker); ok {
 		return docker.AdoptVolumes(ctx, id)
 	}

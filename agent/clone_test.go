@@ -38,7 +38,7 @@ func TestCloneWaitsForJoinAcrossRestarts(t *testing.T) {
 	clone.start()
 	member.waitForNode("n3", func(n api.NodeInfo) bool { return n.Status == fsm.NodeDead })
 	waitForReport(clone)
-	if clone.node.worker.Ready() {
+	if clone.node.runner.Ready() {
 		t.Error("the clone manages containers")
 	}
 

@@ -1,5 +1,5 @@
 // Package agent runs one node of the cluster. It reads the configuration, wires cluster membership,
-// the control loops, the worker, the proxy and the API together, starts them in order and stops
+// the control loops, the runner, the proxy and the API together, starts them in order and stops
 // them in reverse.
 //
 // Run returns only when everything that it started has stopped. Containers keep running after that.

@@ -32,9 +32,9 @@ var keptFields = map[string]string{
 	"fsm.SeparatedProject.Names":  "what the names in a project's files stand for",
 	"archive.Archive.services":    "kept logs",
 	"archive.Archive.saved":       "kept logs",
-	"worker.Worker.exits":         "for exitEventRetention",
-	"worker.pinTracker.ended":     "for pinRetry",
-	"worker.Worker.witness":       "for exitEventRetention",
+	"runner.Runner.exits":         "for exitEventRetention",
+	"runner.pinTracker.ended":     "for pinRetry",
+	"runner.Runner.witness":       "for exitEventRetention",
 }
 
 // keptFiles are those with a documented lifetime. A service's logs stay as long as its project.

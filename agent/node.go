@@ -64,7 +64,7 @@ type Node struct {
 
 	// Containers.
 	control  *control.Control
-	worker   *runner.Worker
+	runner   *runner.Runner
 	images   *images.Service
 	volumes  *storage.Volumes
 	mounts   *mounts.Service
@@ -134,11 +134,11 @@ func (n *Node) wireMachine() {
 		DialPeer: m.Auth.Dial, Dial: n.network.Tunnel.Dial, RowAddr: n.rowAddr,
 		ConnectsFrom: m.Peers.ConnectsFrom,
 		EngineDown: func() time.Time {
-			_, since := n.worker.Impaired()
+			_, since := n.runner.Impaired()
 			return since
 		},
 		StopFails: func() time.Time {
-			_, _, since := n.worker.FailingStop()
+			_, _, since := n.runner.FailingStop()
 			return since
 		},
 		DockerRulesGone: n.network.DockerRulesGone,
@@ -164,7 +164,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 	m := n.member
 	n.images = images.New(n.ctx, images.Config{
 		DataDir: cfg.DataDir, UseRegistries: cfg.Registries != registriesOff, Member: m, Engine: eng,
-		Settled: func() bool { return n.worker.Ready() }, Logger: n.log,
+		Settled: func() bool { return n.runner.Ready() }, Logger: n.log,
 	})
 
 	n.cloudflare = cloudflare.New(cloudflare.Config{
@@ -177,34 +177,34 @@ func (n *Node) wireContainers(eng containerEngine) {
 	}
 	n.restarts = routing.NewLocalRestarts(m.Views.Store.Poke)
 
-	workerEngine := workerEngineAdapter{eng}
+	runnerEngine := runnerEngineAdapter{eng}
 	n.volumes = storage.New(storage.Config{
-		Dir: cfg.VolumeDir, Member: m, Engine: eng, Watchdog: n.watchdog, RemoveAll: workerEngine.RemoveAll, Logger: n.log,
+		Dir: cfg.VolumeDir, Member: m, Engine: eng, Watchdog: n.watchdog, RemoveAll: runnerEngine.RemoveAll, Logger: n.log,
 	})
 	n.mounts = mounts.New(m.Views, m.Peers, cfg.DataDir, cfg.AllowMounts, n.log)
-	n.worker = runner.New(runner.Config{
+	n.runner = runner.New(runner.Config{
 		Node: cfg.NodeID, HostIP: cfg.Addr, Proxy: n.containerProxyAddr(), DNSConfigFor: n.network.ContainerDNS, AllowedMounts: cfg.AllowMounts,
 		JoinNetwork: n.network.JoinNetwork, IsRegistered: m.IsRegistered,
 		ClusterID: m.Identity.ClusterID, VolumeDir: cfg.VolumeDir,
 		FilesDir: filepath.Join(cfg.DataDir, datadir.FilesDir), CrashLogDir: filepath.Join(cfg.DataDir, datadir.CrashLogDir),
-		CaughtUp: n.prepareWorker, Unseal: m.Keyring.Unseal, Image: n.images.Store.ID, CreateSpare: spareCreator(eng),
+		CaughtUp: n.prepareRunner, Unseal: m.Keyring.Unseal, Image: n.images.Store.ID, CreateSpare: spareCreator(eng),
 		PinImage: imagePinner(eng), StopAndKeep: keepingStopper(eng),
 		Classify: classifyEngineError, PrepareVolumes: n.volumes.Prepare, IsLeaderless: m.Views.LeaderLost, AddrChanged: n.restarts.Record,
 		ExtractBundle: n.mounts.Store.Extract, HasData: n.volumes.Store.HasData, Logger: cfg.Logger, Registry: cfg.Registry,
 		Pauser: eng, Watchdog: n.volumes.Leases, RoutedView: m.Views.View,
-	}, cluster.CommittedViews{Views: m.Views}, m.Proposer, workerEngine)
+	}, cluster.CommittedViews{Views: m.Views}, m.Proposer, runnerEngine)
 
-	n.volumes.Worker = n.worker
+	n.volumes.Runner = n.runner
 	n.listening = remotecheck.ListeningReporter{
 		Self: cfg.NodeID, View: m.Views.Committed, Listens: socketObserver(eng, m.Identity.ClusterID),
 		Propose: m.Proposer.Propose, Logger: n.log,
 	}
 	n.previews = routing.NewPreviewReporter(routing.PreviewConfig{Node: cfg.NodeID, View: m.Views.View, Subscribe: m.Views.Subscribe, Propose: m.Proposer.Propose, Logger: n.log})
-	n.exec = &exec.Service{Self: cfg.NodeID, Identity: m.Identity, Views: m.Views, Peers: m.Peers, Engine: eng, Worker: n.worker, Previews: n.previews}
+	n.exec = &exec.Service{Self: cfg.NodeID, Identity: m.Identity, Views: m.Views, Peers: m.Peers, Engine: eng, Runner: n.runner, Previews: n.previews}
 	n.control = control.New(control.Config{
 		Node: cfg.NodeID, Stable: m.Timings.Stable, Interval: healthCheckInterval, Now: m.Clock.Now, Jitter: rand.Float64,
 		CheckFrom: m.Peers.CheckFrom, GossipKey: m.Keyring.NewGossipKey, Issuer: n.certificates, Logger: cfg.Logger, Registry: cfg.Registry,
-		ObserveReboot: n.reboots.Observe, Reconciled: n.worker.Ready, HasImage: n.images.HasImage,
+		ObserveReboot: n.reboots.Observe, Reconciled: n.runner.Ready, HasImage: n.images.HasImage,
 		PeerDelay:         m.Timings.PeerDelay,
 		ListensOnLoopback: listenerDetector(eng, m.Identity.ClusterID, (*engine.Docker).ListensOnLoopback),
 		ListensOnNetwork:  listenerDetector(eng, m.Identity.ClusterID, (*engine.Docker).ListensOnNetwork),
@@ -261,7 +261,7 @@ func (n *Node) wireRequests(eng containerEngine) {
 
 	n.stats = sampling.NewStats(sampling.StatsConfig{
 		DataDir: cfg.DataDir, VolumeDir: cfg.VolumeDir, MaxSize: cmp.Or(cfg.StatsMaxSize, defaultStatsMaxSize).Bytes(),
-		Member: m, Proxy: n.proxy, Worker: n.worker, OpenUsage: eng.OpenUsage, AnonymousMemory: eng.AnonymousMemory,
+		Member: m, Proxy: n.proxy, Runner: n.runner, OpenUsage: eng.OpenUsage, AnonymousMemory: eng.AnonymousMemory,
 		Logger: n.log,
 	})
 
@@ -278,12 +278,12 @@ func (n *Node) wireAPI(eng containerEngine) {
 		To: cfg.SnapshotTo, Every: cfg.SnapshotEvery, Keep: cfg.SnapshotKeep, Logger: n.log, Registry: cfg.Registry,
 	})
 	n.recovery = export.New(export.Config{Member: m, Storage: n.volumes, ImageService: n.images, Bundles: n.mounts, Logger: n.log})
-	n.logs = &logs.Service{Self: cfg.NodeID, Views: m.Views, Peers: m.Peers, Worker: n.worker}
+	n.logs = &logs.Service{Self: cfg.NodeID, Views: m.Views, Peers: m.Peers, Runner: n.runner}
 
 	n.history = logs.NewHistory(logs.Config{
 		Self: cfg.NodeID, Dir: filepath.Join(cfg.DataDir, datadir.LogsDir), Keep: time.Duration(cfg.LogsKeep), MaxSize: cfg.LogsMaxSize.Bytes(),
-		Engine: eng, Timed: cfg.Engine == "docker", Containers: n.worker.Containers, Saved: n.logs.SavedOutput,
-		DeleteSaved: n.worker.DeleteSavedOutput, View: m.Views.View, Peer: m.Peers.Client, Requests: n.requestLog,
+		Engine: eng, Timed: cfg.Engine == "docker", Containers: n.runner.Containers, Saved: n.logs.SavedOutput,
+		DeleteSaved: n.runner.DeleteSavedOutput, View: m.Views.View, Peer: m.Peers.Client, Requests: n.requestLog,
 		Logger: n.log,
 	})
 	eng.BeforeRemoval(n.history.Keep)
@@ -301,7 +301,7 @@ func (n *Node) wireAPI(eng containerEngine) {
 	n.status = &status.Reporter{
 		Self: cfg.NodeID, Version: cfg.Version, PublicAddrs: cfg.clientAddrs(), DNSName: cfg.DNSName,
 		Identity: m.Identity, Views: m.Views, Peers: m.Peers, Quorum: m.Quorum, Keyring: m.Keyring, Auth: m.Auth, Machine: n.machine,
-		Clock: m.Clock, Gossip: m.Gossip, Network: n.network, Volumes: n.volumes, Worker: n.worker,
+		Clock: m.Clock, Gossip: m.Gossip, Network: n.network, Volumes: n.volumes, Runner: n.runner,
 		Proxy: n.proxy, Predecessor: n.predecessor, Images: n.images.Store, Backups: n.backups, Failover: n.failover,
 		DNSProvider: n.cloudflare.Impairments,
 		Measure:     n.measure,

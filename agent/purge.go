@@ -69,7 +69,7 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 		}
 	}
 
-	if err := (workerEngineAdapter{e}).RemoveAll(ctx, filepath.Join(dir.Path, datadir.FilesDir)); err != nil {
+	if err := (runnerEngineAdapter{e}).RemoveAll(ctx, filepath.Join(dir.Path, datadir.FilesDir)); err != nil {
 		return id.NodeID, len(list), err
 	}
 	if err := removeProjectNetworks(ctx, e, id.ClusterID, id.NodeID); err != nil {

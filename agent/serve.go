@@ -89,13 +89,13 @@ func (n *Node) serveRequests(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 		return nil
-	case <-n.worker.Reconciled():
+	case <-n.runner.Reconciled():
 	case <-noCluster:
 	case <-timeout:
 		n.log.Warn("serving from the saved state, but not ready", "index", n.member.Views.Saved.Changed, "reason", n.status.NotReadyReason())
 	}
 
-	n.routes.Update() // the worker may have seen the state before the routing table has
+	n.routes.Update() // the runner may have seen the state before the routing table has
 
 	if n.deferral.Active() {
 		n.log.Info("leaving the HTTP and HTTPS ports to Docker until 'orchctl apply --take-over'")

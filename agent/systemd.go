@@ -97,7 +97,7 @@ func (n *Node) stopOnRequest(ctx context.Context) error {
 	}
 	defer n.stop(context.Cause(n.stopRequest))
 
-	limit := n.worker.WorkerStopLimit()
+	limit := n.runner.WorkerStopLimit()
 	if limit == 0 {
 		return nil
 	}
@@ -109,7 +109,7 @@ func (n *Node) stopOnRequest(ctx context.Context) error {
 	}
 	if shuttingDown {
 		systemd.ExtendTimeout(limit + stopTimeout)
-		n.worker.StopWorkers(ctx)
+		n.runner.StopWorkers(ctx)
 	}
 	return nil
 }

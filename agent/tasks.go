@@ -67,7 +67,7 @@ func (n *Node) supportTasks(l nodeListeners) []task {
 func (n *Node) workTasks(l nodeListeners) []task {
 	tasks := []task{
 		{"control", func(ctx context.Context) error { return n.control.Run(ctx, n.member.Views.Raft.Leadership()) }},
-		{"worker", n.worker.Run},
+		{"worker", n.runner.Run},
 		{"watchdog", n.watchdog.Run},
 		{"volume leases", n.volumes.Leases.Run},
 		{"volumes", n.volumes.Run},
@@ -201,7 +201,7 @@ const forgetInterval = 5 * time.Second
 // forgetRemoved cleans up for the components that have no loop of their own to do so.
 func (n *Node) forgetRemoved(ctx context.Context) error {
 	for backoff.Sleep(ctx, forgetInterval) {
-		if !n.worker.Ready() { // until then, the view may lack services that exist
+		if !n.runner.Ready() { // until then, the view may lack services that exist
 			continue
 		}
 		v := n.member.Views.View()

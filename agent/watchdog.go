@@ -97,9 +97,9 @@ func (open watchdogEngine) Signal(ctx context.Context, id string, s watchdog.Sig
 	return eng.Crash(ctx, id)
 }
 
-// prepareWorker returns when the worker may begin: the node has the newest state, and the containers
+// prepareRunner returns when the runner may begin: the node has the newest state, and the containers
 // that an earlier orchd left paused are running.
-func (n *Node) prepareWorker(ctx context.Context) error {
+func (n *Node) prepareRunner(ctx context.Context) error {
 	if err := n.watchdog.ThawOverdue(ctx); err != nil {
 		return err
 	}

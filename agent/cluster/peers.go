@@ -143,7 +143,7 @@ func (p *Peers) LeaderClient() (*api.Client, error) {
 }
 
 // forwardProposal sends a command to the leader. Followers forward commands and not HTTP requests,
-// because workers and proxies also propose, and have no request. There is at most one hop, since a
+// because runners and proxies also propose, and have no request. There is at most one hop, since a
 // node that is not the leader rejects the command.
 func (p *Peers) forwardProposal(ctx context.Context, c fsm.Command) (any, error) {
 	leader, err := p.LeaderClient()

@@ -16,7 +16,7 @@ import (
 //
 //   - Store holds what the node's own log has delivered. Its commands are checked against it.
 //   - Committed is the state in Store or, while the log is stalled by a full disk or a blocked port,
-//     the state fetched from the leader. The worker and all decisions use it.
+//     the state fetched from the leader. The runner and all decisions use it.
 //   - View is Committed or, until the log has caught up after a restart, the saved view. The proxy
 //     and 'orchctl ps' use it.
 type Views struct {

@@ -53,7 +53,7 @@ func TestGuessedCheckReplacesOnlyAfterMinutes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newFakeCluster(t, "a", "b")
-				defer c.startDefaultWorkers("a", "b")()
+				defer c.startDefaultRunners("a", "b")()
 				_, stop := c.startLeader("b")
 				spec := composeSpec("acts")
 				if fallback {

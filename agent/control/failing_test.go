@@ -16,7 +16,7 @@ func withRolledOutService(t *testing.T, s appspec.Spec, test func(c *fakeCluster
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b", "c")
-		defer c.startDefaultWorkers("a", "b", "c")()
+		defer c.startDefaultRunners("a", "b", "c")()
 		_, stop := c.startLeader("a")
 		defer func() { stop() }()
 

@@ -218,8 +218,8 @@ func (c *fakeContainer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// fakeWorker reconciles the containers of one node with its rows.
-type fakeWorker struct {
+// fakeRunner reconciles the containers of one node with its rows.
+type fakeRunner struct {
 	c    *fakeCluster
 	node string
 	// fails returns why a row cannot be started, or "" to start it.
@@ -230,11 +230,11 @@ type fakeWorker struct {
 	startDelay time.Duration
 }
 
-// startWorkers runs workers until stop is called.
-func (c *fakeCluster) startWorkers(workers ...*fakeWorker) (stop func()) {
+// startRunners runs them until stop is called.
+func (c *fakeCluster) startRunners(runners ...*fakeRunner) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
-	for _, o := range workers {
+	for _, o := range runners {
 		wg.Go(func() { o.run(ctx) })
 	}
 	return func() {
@@ -244,15 +244,15 @@ func (c *fakeCluster) startWorkers(workers ...*fakeWorker) (stop func()) {
 	}
 }
 
-func (c *fakeCluster) startDefaultWorkers(nodes ...string) (stop func()) {
-	var all []*fakeWorker
+func (c *fakeCluster) startDefaultRunners(nodes ...string) (stop func()) {
+	var all []*fakeRunner
 	for _, n := range nodes {
-		all = append(all, &fakeWorker{c: c, node: n, startDelay: 50 * time.Millisecond})
+		all = append(all, &fakeRunner{c: c, node: n, startDelay: 50 * time.Millisecond})
 	}
-	return c.startWorkers(all...)
+	return c.startRunners(all...)
 }
 
-func (w *fakeWorker) run(ctx context.Context) {
+func (w *fakeRunner) run(ctx context.Context) {
 	changed, unsubscribe := w.c.store.Subscribe()
 	defer unsubscribe()
 	running := map[rowKey]string{} // addresses of the containers that it has started
@@ -269,7 +269,7 @@ func (w *fakeWorker) run(ctx context.Context) {
 	}
 }
 
-func (w *fakeWorker) reconcileRow(ctx context.Context, row fsm.Container, running map[rowKey]string) {
+func (w *fakeRunner) reconcileRow(ctx context.Context, row fsm.Container, running map[rowKey]string) {
 	observe := func(p fsm.Phase, reason string, taken bool) {
 		_, _ = w.c.Propose(ctx, fsm.Observe{Node: w.node, Service: row.Service, Number: row.Number,
 			Generation: row.Generation, Phase: p, Reason: reason, PortTaken: taken})
@@ -303,7 +303,7 @@ func (w *fakeWorker) reconcileRow(ctx context.Context, row fsm.Container, runnin
 }
 
 // removeOrphans stops the started containers that no longer have a row.
-func (w *fakeWorker) removeOrphans(running map[rowKey]string) {
+func (w *fakeRunner) removeOrphans(running map[rowKey]string) {
 	v := w.c.View()
 	for k, addr := range running {
 		row, ok := v.Container(k.service, k.number)

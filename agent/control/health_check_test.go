@@ -20,7 +20,7 @@ func withHealthCheck(t *testing.T, h appspec.Health, test func(c *fakeCluster)) 
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b", "c")
-		defer c.startDefaultWorkers("a", "b", "c")()
+		defer c.startDefaultRunners("a", "b", "c")()
 		_, stop := c.startLeader("a")
 		defer stop()
 		s := testSpec(3)
@@ -179,7 +179,7 @@ func TestPartitionedLeaderProbesAllBeforeRestarting(t *testing.T) {
 func TestRolloutWithDefaultHealthPath(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b")
-		defer c.startDefaultWorkers("a", "b")()
+		defer c.startDefaultRunners("a", "b")()
 		_, stop := c.startLeader("a")
 		defer stop()
 		deploy := func(image string) {
@@ -204,7 +204,7 @@ func TestRolloutWithDefaultHealthPath(t *testing.T) {
 func TestStaleAddressTeachesNoDefaultPath(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a")
-		defer c.startDefaultWorkers("a")()
+		defer c.startDefaultRunners("a")()
 		_, stop := c.startLeader("a")
 		c.mustPropose(fsm.PutService{Spec: appspec.Spec{Name: "acts", Image: "site"}.WithDefaults()})
 		c.waitUntil(30*time.Second, "an application without the path", revisionIs(1, fsm.Good))

@@ -21,7 +21,7 @@ func withSpecOnThreeNodes(t *testing.T, s appspec.Spec, n int, test func(c *fake
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b", "c")
-		defer c.startDefaultWorkers("a", "b", "c")()
+		defer c.startDefaultRunners("a", "b", "c")()
 		ctl, stop := c.startLeader("a")
 		defer stop()
 		c.mustPropose(fsm.PutService{Spec: s})
@@ -117,7 +117,7 @@ func TestExitedContainerIsRestartedImmediately(t *testing.T) {
 func TestUnhealthyOnlyAfterConsecutiveFailures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a")
-		defer c.startDefaultWorkers("a")()
+		defer c.startDefaultRunners("a")()
 		_, stop := c.startLeader("a")
 		defer stop()
 		s := crashingSpec(1)
@@ -223,13 +223,13 @@ func TestCrashLoopBacksOffExponentially(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a")
 		bad := false
-		stopWorker := c.startWorkers(&fakeWorker{c: c, node: "a", fails: func(r fsm.Container) (string, bool) {
+		stopRunner := c.startRunners(&fakeRunner{c: c, node: "a", fails: func(r fsm.Container) (string, bool) {
 			if r.Number == 2 && bad {
 				return "exit code 1", false
 			}
 			return "", false
 		}})
-		defer stopWorker()
+		defer stopRunner()
 		_, stop := c.startLeader("a")
 		defer stop()
 		c.mustPropose(fsm.PutService{Spec: crashingSpec(3)})
@@ -284,7 +284,7 @@ func TestStartTimeoutExcludesEngineDelay(t *testing.T) {
 	for _, engine := range []time.Duration{50 * time.Millisecond, 20 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newFakeCluster(t, "a")
-			defer c.startWorkers(&fakeWorker{c: c, node: "a", startDelay: engine})()
+			defer c.startRunners(&fakeRunner{c: c, node: "a", startDelay: engine})()
 			_, stop := c.startLeader("a")
 			defer stop()
 			s := testSpec(1)
@@ -306,7 +306,7 @@ func TestStartTimeoutExcludesEngineDelay(t *testing.T) {
 func TestPortConflictPicksNextPort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a")
-		defer c.startWorkers(&fakeWorker{c: c, node: "a", fails: func(r fsm.Container) (string, bool) {
+		defer c.startRunners(&fakeRunner{c: c, node: "a", fails: func(r fsm.Container) (string, bool) {
 			if r.Port < 8003 {
 				return "port is already allocated", true
 			}

@@ -58,7 +58,7 @@ func withTwoImages(t *testing.T, test func(c *prunableCluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &prunableCluster{fakeCluster: newFakeCluster(t, "a")}
 		c.mustPropose(fsm.SetLevel{Level: fsm.NewestLevel, Seen: c.View().Applied})
-		defer c.startDefaultWorkers("a")()
+		defer c.startDefaultRunners("a")()
 		ctl := c.newControl("a")
 		ctl.cfg.HasImage = c.hasImage
 		defer runControl(t, ctl, true)()

@@ -57,7 +57,7 @@ func (c *socketCluster) connectionsInMinute() int64 {
 func withDatabase(t *testing.T, leader string, spec appspec.Spec, test func(c *socketCluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &socketCluster{fakeCluster: newFakeCluster(t, "a", "b"), stopLeader: func() {}}
-		defer c.startDefaultWorkers("a", "b")()
+		defer c.startDefaultRunners("a", "b")()
 		setHealthCommand(c.fakeCluster, func(fsm.Container) (ExecResult, error) { return ExecResult{}, ErrNoHealthCommand })
 		c.elect(leader)
 		defer func() { c.stopLeader() }()

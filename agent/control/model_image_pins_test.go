@@ -14,7 +14,7 @@ import (
 // modelPin is a created container that keeps an image in use.
 type modelPin struct{ service, image string }
 
-// pinImages is the worker's reconcilePins.
+// pinImages is the runner's reconcilePins.
 func (n *modelNode) pinImages() {
 	for _, row := range n.view.RowsOn(n.id) {
 		for _, r := range runner.PinsToCreate(n.view, row) {

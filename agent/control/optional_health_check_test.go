@@ -91,7 +91,7 @@ func withTwoNodesAndLeader(t *testing.T, test func(c *fakeCluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b")
-		defer c.startDefaultWorkers("a", "b")()
+		defer c.startDefaultRunners("a", "b")()
 		_, stop := c.startLeader("a")
 		defer stop()
 		test(c)
@@ -101,7 +101,7 @@ func withTwoNodesAndLeader(t *testing.T, test func(c *fakeCluster)) {
 func TestNewLeaderKeepsIgnoringACheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b")
-		defer c.startDefaultWorkers("a", "b")()
+		defer c.startDefaultRunners("a", "b")()
 		_, stop := c.startLeader("a")
 		deployWithCheck(c, "broken", appspec.Health{Command: []string{"check"}, IgnoreAfter: appspec.Duration(10 * time.Second)},
 			func(fsm.Container) (ExecResult, error) { return ExecResult{Code: 1}, nil })

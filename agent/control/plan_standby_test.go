@@ -181,7 +181,7 @@ func TestPauseForStandbyIsNotAHang(t *testing.T) {
 		for _, n := range c.View().Nodes {
 			c.mustPropose(fsm.ReportVolumes{Node: n.ID, Seen: c.View().Applied})
 		}
-		defer c.startDefaultWorkers("a", "b", "c")()
+		defer c.startDefaultRunners("a", "b", "c")()
 		_, stop := c.startLeader("a")
 		defer stop()
 		spec := testSpec(1)

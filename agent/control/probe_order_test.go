@@ -35,7 +35,7 @@ func TestHealthyRowsTakeOnePassInEachRound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const rows, rounds = 10, 20
 		c := newFakeCluster(t, "a", "b", "c")
-		defer c.startDefaultWorkers("a", "b", "c")()
+		defer c.startDefaultRunners("a", "b", "c")()
 		ctl := c.newControl("a")
 		var passes atomic.Int64
 		ctl.cfg.Jitter = func() float64 { passes.Add(1); return 0 } // each pass asks once

@@ -67,7 +67,7 @@ func TestHealthyContainerIsProbedOnlyAtItsStart(t *testing.T) {
 
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a")
-		defer c.startDefaultWorkers("a")()
+		defer c.startDefaultRunners("a")()
 		_, stop := c.startLeader("a")
 		take := c.logProbes(neverRespond)
 		c.deploy(put)

@@ -27,7 +27,7 @@ func guessedWebSpec(image string) fsm.PutService {
 func withOneNode(t *testing.T, test func(c *fakeCluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a")
-		defer c.startDefaultWorkers("a")()
+		defer c.startDefaultRunners("a")()
 
 		ctl := c.newControl("a")
 		ctl.cfg.ListensOnLoopback = func(_ context.Context, row fsm.Container, _ int) bool {

@@ -30,7 +30,7 @@ func withReady(s *appspec.Spec) { s.Ready = &appspec.Probe{Command: []string{"re
 func withReadyCluster(t *testing.T, spec appspec.Spec, test func(c *readyCluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &readyCluster{fakeCluster: newFakeCluster(t, "a", "b", "c")}
-		defer c.startDefaultWorkers("a", "b", "c")()
+		defer c.startDefaultRunners("a", "b", "c")()
 		c.lead("a")
 		defer func() { c.stopLeader() }()
 		c.mustPropose(fsm.PutService{Spec: spec})

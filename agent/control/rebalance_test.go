@@ -91,7 +91,7 @@ func TestDrainDeadlineDoesNotMoveToUnprovenBuild(t *testing.T) {
 func TestDrainOfTheOnlyNodeWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a")
-		defer c.startDefaultWorkers("a")()
+		defer c.startDefaultRunners("a")()
 		_, stop := c.startLeader("a")
 		defer stop()
 		c.mustPropose(fsm.PutService{Spec: testSpec(2)})
@@ -134,7 +134,7 @@ func TestBalancedClusterMovesNothing(t *testing.T) {
 func TestContainerWithVolumeIsNotRebalanced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b")
-		defer c.startDefaultWorkers("a", "b")()
+		defer c.startDefaultRunners("a", "b")()
 		_, stop := c.startLeader("a")
 		defer stop()
 		s := testSpec(3)
@@ -161,7 +161,7 @@ func TestContainerWithVolumeIsNotRebalanced(t *testing.T) {
 func TestPlacementSpreadsEachService(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a")
-		defer c.startDefaultWorkers("a", "b", "c")()
+		defer c.startDefaultRunners("a", "b", "c")()
 		_, stop := c.startLeader("a")
 		defer stop()
 		put := func(name string, n int) {

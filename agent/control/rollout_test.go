@@ -28,11 +28,11 @@ func withDeployedService(t *testing.T, n int, fails func(fsm.Container) (string,
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b", "c")
-		var workers []*fakeWorker
+		var runners []*fakeRunner
 		for _, id := range []string{"a", "b", "c"} {
-			workers = append(workers, &fakeWorker{c: c, node: id, startDelay: 50 * time.Millisecond, broken: broken, fails: fails})
+			runners = append(runners, &fakeRunner{c: c, node: id, startDelay: 50 * time.Millisecond, broken: broken, fails: fails})
 		}
-		defer c.startWorkers(workers...)()
+		defer c.startRunners(runners...)()
 		_, stop := c.startLeader("a")
 		defer stop()
 		c.mustPropose(fsm.PutService{Spec: testSpec(1)})
@@ -247,8 +247,8 @@ func TestUnsteadyRevisionReplacesNoContainer(t *testing.T) {
 func TestRollbackToSupersededRevisionThatStillServes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b")
-		defer c.startWorkers(&fakeWorker{c: c, node: "a", broken: []string{"broken"}},
-			&fakeWorker{c: c, node: "b", broken: []string{"broken"}})()
+		defer c.startRunners(&fakeRunner{c: c, node: "a", broken: []string{"broken"}},
+			&fakeRunner{c: c, node: "b", broken: []string{"broken"}})()
 		_, stop := c.startLeader("a")
 		defer stop()
 		c.mustPropose(fsm.PutService{Spec: specWithImage("acts:1", func(s *appspec.Spec) { s.Rollout.Steady = 0 })})
@@ -264,7 +264,7 @@ func TestRollbackToSupersededRevisionThatStillServes(t *testing.T) {
 func TestBadFirstRevisionIsReplacedByNext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a")
-		defer c.startWorkers(&fakeWorker{c: c, node: "a", startDelay: 50 * time.Millisecond, broken: []string{"broken"}})()
+		defer c.startRunners(&fakeRunner{c: c, node: "a", startDelay: 50 * time.Millisecond, broken: []string{"broken"}})()
 		_, stop := c.startLeader("a")
 		defer stop()
 		c.mustPropose(fsm.PutService{Spec: specWithImage("broken", func(s *appspec.Spec) { s.Scale.Min = 2 })})
@@ -280,7 +280,7 @@ func TestBadFirstRevisionIsReplacedByNext(t *testing.T) {
 func TestRolloutOnSingleNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a")
-		defer c.startDefaultWorkers("a")()
+		defer c.startDefaultRunners("a")()
 		_, stop := c.startLeader("a")
 		defer stop()
 		c.mustPropose(fsm.PutService{Spec: testSpec(2)})

@@ -130,7 +130,7 @@ func TestLeaveMovesContainersStartFirst(t *testing.T) {
 func TestLeaveOfTheLastNodeWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a")
-		defer c.startDefaultWorkers("a")()
+		defer c.startDefaultRunners("a")()
 		_, stop := c.startLeader("a")
 		defer stop()
 		c.mustPropose(fsm.PutService{Spec: testSpec(2)})

@@ -23,7 +23,7 @@ func (c *fakeCluster) reportRequests(seq *uint64, n uint64) {
 func TestAutoscalingByRequestCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a")
-		defer c.startDefaultWorkers("a")()
+		defer c.startDefaultRunners("a")()
 		_, stop := c.startLeader("a")
 		defer stop()
 		c.mustPropose(fsm.PutService{Spec: testSpec(1)})
@@ -56,7 +56,7 @@ func TestAutoscalingByRequestCount(t *testing.T) {
 func TestScaleJumpsToDesiredCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b")
-		defer c.startDefaultWorkers("a", "b")()
+		defer c.startDefaultRunners("a", "b")()
 		_, stop := c.startLeader("a")
 		defer stop()
 		c.mustPropose(fsm.PutService{Spec: testSpec(1)})
@@ -87,7 +87,7 @@ func TestScaleJumpsToDesiredCount(t *testing.T) {
 func TestAutoscalingByConcurrencyAndCPU(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a")
-		defer c.startDefaultWorkers("a")()
+		defer c.startDefaultRunners("a")()
 		_, stop := c.startLeader("a")
 		defer stop()
 		sp := appspec.Spec{Name: "acts", Image: "acts:1", Scale: appspec.Scale{InFlight: 4, CPU: 25},
@@ -121,7 +121,7 @@ func TestAutoscalingByConcurrencyAndCPU(t *testing.T) {
 func scaleDecisions(t *testing.T, gap time.Duration, changes ...time.Duration) (out []string) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b", "c")
-		defer c.startDefaultWorkers("a", "b", "c")()
+		defer c.startDefaultRunners("a", "b", "c")()
 		_, stop := c.startLeader("a")
 		c.mustPropose(fsm.PutService{Spec: testSpec(1)})
 		c.waitUntil(time.Second, "one", healthyRows(1))

@@ -93,7 +93,7 @@ func TestScalingDuringBrokenUpdate(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newFakeClusterAt(t, x.level, "a")
-				defer c.startWorkers(&fakeWorker{c: c, node: "a", broken: []string{"acts:2"}})()
+				defer c.startRunners(&fakeRunner{c: c, node: "a", broken: []string{"acts:2"}})()
 				_, stop := c.startLeader("a")
 				defer stop()
 

@@ -18,7 +18,7 @@ func TestDeadNodeDoesNotFillTheLog(t *testing.T) {
 		var log bytes.Buffer
 		c := newFakeCluster(t, "a", "b", "c")
 		c.logger = slog.New(slog.NewTextHandler(&log, nil))
-		defer c.startDefaultWorkers("a", "b", "c")()
+		defer c.startDefaultRunners("a", "b", "c")()
 		_, stop := c.startLeader("a")
 
 		spec := crashingSpec(1)

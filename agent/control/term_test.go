@@ -16,7 +16,7 @@ import (
 func TestNewLeaderProbesImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b", "c")
-		defer c.startDefaultWorkers("a", "b", "c")()
+		defer c.startDefaultRunners("a", "b", "c")()
 		_, stop := c.startLeader("a")
 		c.mustPropose(fsm.PutService{Spec: crashingSpec(3)})
 		c.waitUntil(2*time.Second, "healthy", healthyRows(3))
@@ -148,7 +148,7 @@ func (failingBarrier) Barrier(context.Context) error { return errors.New("not th
 func TestBriefCommitFailureKeepsLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a")
-		defer c.startDefaultWorkers("a")()
+		defer c.startDefaultRunners("a")()
 		errUnknown := errors.New("outcome unknown")
 		c.commitHook = func(fsm.Command) error { return errUnknown }
 		_, stop := c.startLeader("a")
@@ -170,7 +170,7 @@ func TestBriefCommitFailureKeepsLeadership(t *testing.T) {
 func TestStaleLeaderCannotRelaunch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b", "c")
-		defer c.startDefaultWorkers("a", "b", "c")()
+		defer c.startDefaultRunners("a", "b", "c")()
 		_, stopA := c.startLeader("a")
 		defer stopA()
 		_, stopB := c.startLeader("b")
@@ -202,7 +202,7 @@ func TestStaleLeaderCannotRelaunch(t *testing.T) {
 func TestNewLeaderIgnoresOldProbeResults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b", "c")
-		defer c.startDefaultWorkers("a", "b", "c")()
+		defer c.startDefaultRunners("a", "b", "c")()
 		_, stop := c.startLeader("a")
 		c.mustPropose(fsm.PutService{Spec: testSpec(3)})
 		c.waitUntil(2*time.Second, "healthy", healthyRows(3))

@@ -57,16 +57,16 @@ func TestRowFindsNodeThatGetsImageLater(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newFakeCluster(t, "a", "b", "c")
 				var has atomic.Bool
-				var workers []*fakeWorker
+				var runners []*fakeRunner
 				for _, id := range []string{"a", "b", "c"} {
-					workers = append(workers, &fakeWorker{c: c, node: id, fails: func(row fsm.Container) (string, bool) {
+					runners = append(runners, &fakeRunner{c: c, node: id, fails: func(row fsm.Container) (string, bool) {
 						if has.Load() && row.Node == nodeWithImage {
 							return "", false
 						}
 						return fsm.ReasonCannotRun + row.Node + ": no such image", false
 					}})
 				}
-				defer c.startWorkers(workers...)()
+				defer c.startRunners(runners...)()
 				_, stop := c.startLeader("a")
 				defer stop()
 				c.mustPropose(fsm.PutService{Spec: testSpec(1)})
@@ -85,7 +85,7 @@ func TestRowFindsNodeThatGetsImageLater(t *testing.T) {
 func TestRowWithDataStaysOnUnfitNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b")
-		defer c.startWorkers(&fakeWorker{c: c, node: "a", fails: imageOnlyOn("b", "acts:1")}, &fakeWorker{c: c, node: "b"})()
+		defer c.startRunners(&fakeRunner{c: c, node: "a", fails: imageOnlyOn("b", "acts:1")}, &fakeRunner{c: c, node: "b"})()
 		_, stop := c.startLeader("b")
 		defer stop()
 		s := testSpec(1)
@@ -134,7 +134,7 @@ func TestServiceWaitsForDataOnLostNode(t *testing.T) {
 		t.Run(fmt.Sprintf("%q of %d", test.ifLost, test.max), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newFakeCluster(t, "a", "b", "c")
-				defer c.startDefaultWorkers("a", "b", "c")()
+				defer c.startDefaultRunners("a", "b", "c")()
 				_, stop := c.startLeader("b")
 				defer stop()
 				s := testSpec(1)
@@ -180,7 +180,7 @@ func TestServiceWaitsForDataOnLostNode(t *testing.T) {
 func TestSingleContainerWithVolumeGetsNoStandIn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b")
-		defer c.startWorkers(&fakeWorker{c: c, node: "a", broken: []string{"broken"}}, &fakeWorker{c: c, node: "b"})()
+		defer c.startRunners(&fakeRunner{c: c, node: "a", broken: []string{"broken"}}, &fakeRunner{c: c, node: "b"})()
 		_, stop := c.startLeader("b")
 		defer stop()
 		s := testSpec(1)

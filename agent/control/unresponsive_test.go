@@ -17,7 +17,7 @@ import (
 func TestBusyContainerIsReplacedOnlyAfterSilenceLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b", "c")
-		defer c.startDefaultWorkers("a", "b", "c")()
+		defer c.startDefaultRunners("a", "b", "c")()
 		_, stop := c.startLeader("a")
 		defer stop()
 		s := testSpec(1)

@@ -51,7 +51,7 @@ type Config struct {
 	UseRegistries bool
 	Member        *cluster.Member
 	Engine        any         // *engine.Docker or *engine.Process
-	Settled       func() bool // reports whether the worker has reconciled
+	Settled       func() bool // reports whether the runner has reconciled
 	Logger        *slog.Logger
 }
 

@@ -8,7 +8,7 @@ import (
 	"orch/fsm"
 )
 
-// watchAddresses makes the next worker report addresses, and returns a check of the last one of a row.
+// watchAddresses makes the next runner report addresses, and returns a check of the last one of a row.
 func (tn *testNode) watchAddresses() (want func(number int, addr string)) {
 	addrs := map[int]string{}
 	tn.edit = func(cfg *runner.Config) {

@@ -19,7 +19,7 @@ func TestAdoptionAfterRestart(t *testing.T) {
 		h.stop()
 		h.wantContainers(h.containerName(1)+"=running", h.containerName(2)+"=running", h.containerName(3)+"=running",
 			h.containerName(4)+"=running")
-		h.engine.crash(h.containerName(2), 137, "") // while the worker is down
+		h.engine.crash(h.containerName(2), 137, "") // while the runner is down
 		h.engine.forceRemove(h.containerName(3))
 		h.relaunch(4, "n1", 8003)
 		h.start()
@@ -29,8 +29,8 @@ func TestAdoptionAfterRestart(t *testing.T) {
 		h.wantRow(3, fsm.Stopped, "removed externally")
 		h.wantRow(4, fsm.Running, "")
 		h.wantContainers(h.containerName(1)+"=running", h.containerName(2)+"=exited", h.containerName(4)+"=running")
-		if h.engine.starts != 5 || !h.w.Ready() {
-			t.Errorf("%d starts, want 5; ready: %v", h.engine.starts, h.w.Ready())
+		if h.engine.starts != 5 || !h.runner.Ready() {
+			t.Errorf("%d starts, want 5; ready: %v", h.engine.starts, h.runner.Ready())
 		}
 		if n := h.logs.count("container adopted"); n != 1 {
 			t.Errorf("adoption was logged %d times, want 1", n)
@@ -104,7 +104,7 @@ func TestWorkerChangesNothingUntilCaughtUp(t *testing.T) {
 		h.start()
 		h.advance(time.Minute)
 		h.wantContainers(old+"=running", h.containerName(2)+"=running")
-		if h.w.Ready() {
+		if h.runner.Ready() {
 			t.Error("ready before the view was caught up")
 		}
 		h.freezeView(false)
@@ -112,7 +112,7 @@ func TestWorkerChangesNothingUntilCaughtUp(t *testing.T) {
 		h.advance(soon)
 		h.wantContainers(h.containerName(2)+"=running", h.containerName(3)+"=running")
 		select {
-		case <-h.w.Reconciled():
+		case <-h.runner.Reconciled():
 		default:
 			t.Error("not reconciled")
 		}
@@ -130,13 +130,13 @@ func TestReadyWaitsBrieflyForOrphansInTheirGracePeriod(t *testing.T) {
 		h.relaunch(1, "n2", 8000)
 		h.start()
 		h.advance(time.Second)
-		if h.w.Ready() {
+		if h.runner.Ready() {
 			t.Error("ready a second after an orphan's stop signal")
 		}
 
 		h.advance(8 * time.Second)
 		h.wantContainers(orphan + "=running")
-		if !h.w.Ready() {
+		if !h.runner.Ready() {
 			t.Error("not ready until the orphan's grace period has ended")
 		}
 
@@ -278,7 +278,7 @@ func TestUnkillableContainerBlocksOnlyReady(t *testing.T) {
 		h.start()
 		h.advance(10 * time.Second)
 		h.wantRow(1, fsm.Running, "")
-		if h.w.Ready() {
+		if h.runner.Ready() {
 			t.Error("ready while an older generation runs")
 		}
 		if n := h.logs.count("container killed"); n != 1 {
@@ -287,7 +287,7 @@ func TestUnkillableContainerBlocksOnlyReady(t *testing.T) {
 		h.engine.locked(func() { clear(h.engine.stuck) })
 		h.advance(3 * time.Second)
 		h.wantContainers(h.containerName(1) + "=running")
-		if !h.w.Ready() {
+		if !h.runner.Ready() {
 			t.Error("not ready")
 		}
 	})

@@ -14,14 +14,14 @@ import (
 // files, and adds their mounts to its spec. An existing copy is kept, because the engine may adopt
 // a running container that has it mounted. Copies are not synced, which would slow down every start, so
 // one from an earlier boot is never used.
-func (w *Worker) copyBundles(ctx context.Context, spec *Spec, bundles []appspec.Bundle) error {
-	dir := filepath.Join(w.cfg.FilesDir, spec.Name)
+func (r *Runner) copyBundles(ctx context.Context, spec *Spec, bundles []appspec.Bundle) error {
+	dir := filepath.Join(r.cfg.FilesDir, spec.Name)
 	for i, b := range bundles {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return fmt.Errorf("create directory for files: %w", err)
 		}
 		path := filepath.Join(dir, fmt.Sprintf("bundle-%d-%.16s-%s", i, b.Digest[len("sha256:"):], disk.BootID("/")))
-		private, err := w.cfg.ExtractBundle(ctx, b.Digest, path)
+		private, err := r.cfg.ExtractBundle(ctx, b.Digest, path)
 		if err != nil {
 			return fmt.Errorf("%s: %w", b.Target, err)
 		}

@@ -110,10 +110,10 @@ func TestOutputOutlivesFinishedContainer(t *testing.T) {
 			h.stop()
 			h.start()
 			var out strings.Builder
-			if err := h.w.Logs(h.t.Context(), "acts", 1, runner.Output{Lines: 1}, &out); err != nil || out.String() != "two\n" {
+			if err := h.runner.Logs(h.t.Context(), "acts", 1, runner.Output{Lines: 1}, &out); err != nil || out.String() != "two\n" {
 				t.Errorf("exit code %d: logs = %q, %v; want the last line", code, out.String(), err)
 			}
-			if logs, err := h.w.CrashLogs("acts", 1, 0); err != nil || len(logs) != wantCrashLogs {
+			if logs, err := h.runner.CrashLogs("acts", 1, 0); err != nil || len(logs) != wantCrashLogs {
 				t.Errorf("exit code %d: crash logs = %+v, %v; want %d", code, logs, err, wantCrashLogs)
 			}
 		})

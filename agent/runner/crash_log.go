@@ -49,15 +49,15 @@ type crashedContainer struct {
 
 // captureCrashLog reads a container's last output before it is removed. It returns nil for a
 // container that is only being stopped on request, or has completed.
-func (w *Worker) captureCrashLog(ctx context.Context, k rowKey, row *fsm.Container, c Container) *crashedContainer {
-	if completed := w.saveFinishedOutput(ctx, k, c); completed {
+func (r *Runner) captureCrashLog(ctx context.Context, k rowKey, row *fsm.Container, c Container) *crashedContainer {
+	if completed := r.saveFinishedOutput(ctx, k, c); completed {
 		return nil
 	}
 
 	crashed := &crashedContainer{container: c,
 		died: hasExited(c) && c.State != stateCreated && c.State != stateRemoving, killed: time.Now()}
 	crashed.log = CrashLog{Service: k.service, Number: k.number, Generation: versionOf(c).generation,
-		Node: w.cfg.Node, Ended: crashed.killed}
+		Node: r.cfg.Node, Ended: crashed.killed}
 	if !crashed.died && stopsAsUnhealthy(row) {
 		crashed.stopped = true
 		crashed.log.How = row.Restarts.Reason
@@ -68,7 +68,7 @@ func (w *Worker) captureCrashLog(ctx context.Context, k rowKey, row *fsm.Contain
 		crashed.log.How = row.Reason
 	}
 
-	if w.cfg.CrashLogDir == "" {
+	if r.cfg.CrashLogDir == "" {
 		return crashed
 	}
 
@@ -76,8 +76,8 @@ func (w *Worker) captureCrashLog(ctx context.Context, k rowKey, row *fsm.Contain
 	defer cancel()
 
 	var text tailBuffer
-	if err := w.engine.Logs(ctx, c.ID, Output{Lines: crashLogLines}, &text); err != nil {
-		w.log.Warn("failed to read crash log", "service", k.service, "number", k.number, "reason", err)
+	if err := r.engine.Logs(ctx, c.ID, Output{Lines: crashLogLines}, &text); err != nil {
+		r.log.Warn("failed to read crash log", "service", k.service, "number", k.number, "reason", err)
 	}
 
 	crashed.log.Text = text.String()
@@ -101,49 +101,49 @@ func lastBytes(text string, n int) string {
 
 // recordCrash saves the crash log of a removed container and reports its exit in an event. By now
 // it is known whether the container exited before it was killed.
-func (w *Worker) recordCrash(ctx context.Context, k rowKey, state *rowState, crashed *crashedContainer) {
-	w.mu.Lock()
-	exit := w.exits[crashed.container.ID]
-	w.mu.Unlock()
+func (r *Runner) recordCrash(ctx context.Context, k rowKey, state *rowState, crashed *crashedContainer) {
+	r.mu.Lock()
+	exit := r.exits[crashed.container.ID]
+	r.mu.Unlock()
 
 	if !crashed.died && !crashed.stopped && exit.exitedBefore(crashed.killed) {
-		crashed.container, crashed.died = w.witness.withKillHint(exit.applyTo(crashed.container)), true
+		crashed.container, crashed.died = r.witness.withKillHint(exit.applyTo(crashed.container)), true
 	}
 
 	if crashed.died {
 		crashed.log.How = exitReason(crashed.container)
 		if state.exitReported != versionOf(crashed.container) {
-			w.reportExit(ctx, k, crashed.container)
+			r.reportExit(ctx, k, crashed.container)
 		}
 	}
 
-	if w.cfg.CrashLogDir == "" {
+	if r.cfg.CrashLogDir == "" {
 		return
 	}
 
-	if err := w.saveCrashLog(crashed.log); err != nil {
-		w.log.Warn("failed to save crash log", "service", k.service, "number", k.number, "reason", err)
+	if err := r.saveCrashLog(crashed.log); err != nil {
+		r.log.Warn("failed to save crash log", "service", k.service, "number", k.number, "reason", err)
 	}
 }
 
-func (w *Worker) saveCrashLog(l CrashLog) error {
+func (r *Runner) saveCrashLog(l CrashLog) error {
 	b, err := json.Marshal(l)
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(w.cfg.CrashLogDir, 0o700); err != nil {
+	if err := os.MkdirAll(r.cfg.CrashLogDir, 0o700); err != nil {
 		return err
 	}
-	path := filepath.Join(w.cfg.CrashLogDir, fmt.Sprintf("%s-%d.json", l.Service, l.Number))
+	path := filepath.Join(r.cfg.CrashLogDir, fmt.Sprintf("%s-%d.json", l.Service, l.Number))
 	if err := disk.WriteAtomically(path, b); err != nil {
 		return err
 	}
-	return w.pruneCrashLogs()
+	return r.pruneCrashLogs()
 }
 
 // pruneCrashLogs removes the oldest files beyond maxCrashLogs.
-func (w *Worker) pruneCrashLogs() error {
-	list, err := os.ReadDir(w.cfg.CrashLogDir)
+func (r *Runner) pruneCrashLogs() error {
+	list, err := os.ReadDir(r.cfg.CrashLogDir)
 	list = slices.DeleteFunc(list, os.DirEntry.IsDir) // see sweepJobOutput
 	if err != nil || len(list) <= maxCrashLogs {
 		return err
@@ -159,7 +159,7 @@ func (w *Worker) pruneCrashLogs() error {
 	slices.SortFunc(list, func(a, b os.DirEntry) int { return cmp.Compare(modTime(a), modTime(b)) })
 
 	for _, e := range list[:len(list)-maxCrashLogs] {
-		if err := os.Remove(filepath.Join(w.cfg.CrashLogDir, e.Name())); err != nil && !os.IsNotExist(err) {
+		if err := os.Remove(filepath.Join(r.cfg.CrashLogDir, e.Name())); err != nil && !os.IsNotExist(err) {
 			return err
 		}
 	}
@@ -169,8 +169,8 @@ func (w *Worker) pruneCrashLogs() error {
 
 // CrashLogs returns a service's crash logs on this node, sorted by container number. If number is
 // not 0, it returns only that container's log. tail limits the lines of each log, and 0 means all.
-func (w *Worker) CrashLogs(service string, number, tail int) ([]CrashLog, error) {
-	list, err := os.ReadDir(w.cfg.CrashLogDir)
+func (r *Runner) CrashLogs(service string, number, tail int) ([]CrashLog, error) {
+	list, err := os.ReadDir(r.cfg.CrashLogDir)
 	if err != nil && !os.IsNotExist(err) {
 		return nil, fmt.Errorf("read crash logs: %w", err)
 	}
@@ -181,7 +181,7 @@ func (w *Worker) CrashLogs(service string, number, tail int) ([]CrashLog, error)
 			continue
 		}
 
-		b, err := os.ReadFile(filepath.Join(w.cfg.CrashLogDir, e.Name()))
+		b, err := os.ReadFile(filepath.Join(r.cfg.CrashLogDir, e.Name()))
 		if os.IsNotExist(err) {
 			continue
 		}
@@ -219,16 +219,16 @@ func lastLines(text string, n int) string {
 // reportExit records an event for the exit of a container that the leader has already replaced. In
 // that case the leader noticed first, and knows only that the health check failed. An earlier run
 // of the daemon may have recorded the event already.
-func (w *Worker) reportExit(ctx context.Context, k rowKey, c Container) {
-	for _, e := range w.views.View().Events {
-		sameRow := e.Service == k.service && e.Number == k.number && e.Node == w.cfg.Node
+func (r *Runner) reportExit(ctx context.Context, k rowKey, c Container) {
+	for _, e := range r.views.View().Events {
+		sameRow := e.Service == k.service && e.Number == k.number && e.Node == r.cfg.Node
 		if e.Kind == "died" && sameRow && e.At >= c.Created.UnixMilli() {
 			return
 		}
 	}
 	reason := fmt.Sprintf("generation %d: %s", versionOf(c).generation, exitReason(c))
-	if err := w.proposeNote(ctx, fsm.Note{ID: "died-" + c.ID, What: "died", Service: k.service,
-		Number: k.number, Node: w.cfg.Node, Reason: reason, Code: causeOfExit(c)}); err != nil {
-		w.log.Debug("failed to report container exit", "service", k.service, "number", k.number, "reason", err)
+	if err := r.proposeNote(ctx, fsm.Note{ID: "died-" + c.ID, What: "died", Service: k.service,
+		Number: k.number, Node: r.cfg.Node, Reason: reason, Code: causeOfExit(c)}); err != nil {
+		r.log.Debug("failed to report container exit", "service", k.service, "number", k.number, "reason", err)
 	}
 }

@@ -29,7 +29,7 @@ func TestCrashLogOutlivesContainer(t *testing.T) {
 		h.engine.locked(func() { h.engine.dropEvents = false })
 		h.advance(soon)
 		h.wantRow(1, fsm.Running, "")
-		logs, err := h.w.CrashLogs("acts", 0, 2)
+		logs, err := h.runner.CrashLogs("acts", 0, 2)
 		if err != nil || len(logs) != 1 || logs[0].Text != "two\nthree\n" || logs[0].Number != 1 ||
 			logs[0].Generation != 1 || logs[0].How != "exit code 137: out of memory" {
 			t.Fatalf("crash logs = %+v, %v; want the last two lines of generation 1", logs, err)
@@ -42,7 +42,7 @@ func TestCrashLogOutlivesContainer(t *testing.T) {
 		h.advance(soon) // this time the node reports it first
 		h.relaunch(1, "n1", 8000)
 		h.advance(soon)
-		if logs, err = h.w.CrashLogs("acts", 1, 0); err != nil || len(logs) != 1 || logs[0].Generation != 2 ||
+		if logs, err = h.runner.CrashLogs("acts", 1, 0); err != nil || len(logs) != 1 || logs[0].Generation != 2 ||
 			logs[0].How != "exit code 3" {
 			t.Fatalf("the next one: %+v, %v", logs, err)
 		}
@@ -53,10 +53,10 @@ func TestCrashLogOutlivesContainer(t *testing.T) {
 		h.apply(fsm.Drain{Row: h.row(2).Row()})
 		h.apply(fsm.Stop{Row: h.row(2).Row()})
 		h.advance(soon)
-		if logs, err = h.w.CrashLogs("acts", 2, 0); err != nil || len(logs) != 0 {
+		if logs, err = h.runner.CrashLogs("acts", 2, 0); err != nil || len(logs) != 0 {
 			t.Errorf("crash logs of a stopped container = %+v, %v; want none", logs, err)
 		}
-		if logs, err = h.w.CrashLogs("act", 0, 0); err != nil || len(logs) != 0 {
+		if logs, err = h.runner.CrashLogs("act", 0, 0); err != nil || len(logs) != 0 {
 			t.Errorf("crash logs of another service = %+v, %v; want none", logs, err)
 		}
 	})
@@ -82,7 +82,7 @@ func TestCrashLogReadTimesOutOnBusyEngine(t *testing.T) {
 			h.advance(soon)
 			h.wantRow(1, fsm.Running, "")
 			h.advance(5 * time.Second)
-			logs, err := h.w.CrashLogs("acts", 0, 0)
+			logs, err := h.runner.CrashLogs("acts", 0, 0)
 			if err != nil || len(logs) != 1 || logs[0].Text != want || logs[0].How != unexplainedKill {
 				t.Errorf("logs after %s: %+v, %v", busy, logs, err)
 			}
@@ -126,7 +126,7 @@ func TestExitDuringReplacementIsRecorded(t *testing.T) {
 			})
 			h.apply(fsm.Relaunch{Row: r.Row(), Node: "n1", Port: 8000, Reason: "reset"})
 			h.advance(soon)
-			logs, err := h.w.CrashLogs("acts", 0, 0)
+			logs, err := h.runner.CrashLogs("acts", 0, 0)
 			if err != nil || len(logs) != 1 || logs[0].How != want {
 				t.Errorf("crash logs = %+v, %v; want one with the exit reason", logs, err)
 			}
@@ -167,7 +167,7 @@ func TestCrashLogOfHungContainerHasLeadersReason(t *testing.T) {
 		r := h.row(1)
 		h.apply(fsm.Relaunch{Row: r.Row(), Node: "n1", Port: 8000, Reason: "unresponsive for 30s: timeout 750ms"})
 		h.advance(soon)
-		logs, err := h.w.CrashLogs("acts", 0, 0)
+		logs, err := h.runner.CrashLogs("acts", 0, 0)
 		if err != nil || len(logs) != 1 || !strings.HasPrefix(logs[0].How, "unresponsive for 30s") {
 			t.Errorf("crash logs = %+v, %v; want one with the leader's reason", logs, err)
 		}
@@ -200,7 +200,7 @@ func TestCrashLogsAreLimitedInCountAndSize(t *testing.T) {
 		h.engine.crash(h.containerName(1), 1, "")
 		h.relaunch(1, "n1", 8000)
 		h.advance(soon)
-		if logs, err := h.w.CrashLogs("acts", 0, 0); err != nil || len(logs) != 1 || len(logs[0].Text) > 256<<10 {
+		if logs, err := h.runner.CrashLogs("acts", 0, 0); err != nil || len(logs) != 1 || len(logs[0].Text) > 256<<10 {
 			t.Errorf("got %d crash logs, %v; want one of at most 256 KiB", len(logs), err)
 		}
 	})
@@ -236,7 +236,7 @@ func TestUnhealthyContainerKeepsItsLog(t *testing.T) {
 		h.apply(fsm.Stop{Row: h.row(1).Row(), Reason: "drained"})
 		h.advance(time.Minute)
 
-		logs, err := h.w.CrashLogs("acts", 1, 0)
+		logs, err := h.runner.CrashLogs("acts", 1, 0)
 		if err != nil || len(logs) != 1 || logs[0].Text != "pool exhausted\n" || logs[0].How != "unhealthy for 5s" {
 			t.Errorf("crash logs = %+v, %v; want the output and the reason of the restart", logs, err)
 		}

@@ -1,5 +1,5 @@
 // Package runner reconciles this node's containers with the rows assigned to it. The rows are the
-// only instruction: the leader never calls a node to start or stop anything. The worker owns every
+// only instruction: the leader never calls a node to start or stop anything. The runner owns every
 // container that has this cluster's and this node's labels, and reports their state with Observe
 // commands.
 //
@@ -13,13 +13,13 @@
 // Correctness relies on a full pass at every interval. Engine events and state changes only start a
 // pass early, which may list only the services that have changed.
 //
-// The worker never chooses a node, port or number, never creates a new generation, and never runs
+// The runner never chooses a node, port or number, never creates a new generation, and never runs
 // health checks. It touches only containers that have both labels, except for a stale container of
 // this cluster that holds a name that one of its rows needs.
 //
 // A pass goes through these files:
 //
-//  1. worker.go runs the loop that starts it.
+//  1. runner.go runs the loop that starts it.
 //  2. listing.go lists the containers, and labels.go groups them by row.
 //  3. reconcile.go compares them with the rows. row_state.go has what is remembered between passes.
 //  4. plan.go decides what each row needs, in a pure function.

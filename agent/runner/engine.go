@@ -25,7 +25,7 @@ type Engine interface {
 	Events(ctx context.Context, labels map[string]string) <-chan Event
 }
 
-// The worker uses the types of package engine, which documents them.
+// The runner uses the types of package engine, which documents them.
 type (
 	Spec       = engine.Spec
 	OwnedFile  = engine.OwnedFile
@@ -36,7 +36,7 @@ type (
 	VolumeUser = engine.VolumeUser
 )
 
-// Container states that the worker distinguishes.
+// Container states that the runner distinguishes.
 const (
 	stateCreated  = "created"
 	stateRemoving = "removing"
@@ -44,7 +44,7 @@ const (
 	stateDead     = "dead"
 	stateRunning  = "running"
 	statePaused   = "paused"
-	// stateDying is specific to the worker. An event has reported the container's exit, but the
+	// stateDying is specific to the runner. An event has reported the container's exit, but the
 	// engine still lists it as running and its port may not be free yet.
 	stateDying = "dying"
 )

@@ -14,21 +14,21 @@ const engineDownReportDelay = 5 * time.Second
 // reportEngineDown tells the leader which rows cannot start because the engine is unavailable, so
 // that it can move them to another node. Rows that have started may still be healthy, and are left
 // to the leader's health checks.
-func (w *Worker) reportEngineDown(ctx context.Context) {
-	reason, since := w.Impaired()
+func (r *Runner) reportEngineDown(ctx context.Context) {
+	reason, since := r.Impaired()
 	if reason == "" || time.Since(since) < engineDownReportDelay {
 		return
 	}
 
-	v := w.views.View()
-	for _, row := range v.RowsOn(w.cfg.Node) {
+	v := r.views.View()
+	for _, row := range v.RowsOn(r.cfg.Node) {
 		if row.Desired != fsm.Running || !beforeRunning(row.Observed) || row.PortTaken ||
 			row.Cause().Code == fsm.CauseNoEngine {
 			continue
 		}
 
 		ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
-		_, err := w.proposer.Propose(ctx, fsm.Observe{
+		_, err := r.proposer.Propose(ctx, fsm.Observe{
 			Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Created: row.Created,
 			Phase: row.Observed, Code: fsm.CauseNoEngine,
 			Reason: fsm.ReasonNoEngine + v.ShortenReason(reason, len(fsm.ReasonNoEngine)+leaderReasonReserve),

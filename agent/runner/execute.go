@@ -38,17 +38,17 @@ const (
 // errSuperseded cancels an operation that the desired state no longer calls for.
 var errSuperseded = errors.New("superseded by a newer desired state")
 
-// startOperation starts an operation for a row. The caller holds w.mu.
-func (w *Worker) startOperation(ctx context.Context, k rowKey, state *rowState, row *fsm.Container, snap passSnapshot, a rowAction) {
+// startOperation starts an operation for a row. The caller holds r.mu.
+func (r *Runner) startOperation(ctx context.Context, k rowKey, state *rowState, row *fsm.Container, snap passSnapshot, a rowAction) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	state.op = &rowOperation{verb: a.verb, starts: a.run, version: state.version, cancel: cancel}
 	if row == nil && len(a.stop) > 0 {
 		state.op.readyAfter = snap.now.Add(orphanReadyWait)
 	}
-	w.running++
+	r.running++
 
 	if a.run {
-		w.starts++
+		r.starts++
 	}
 
 	var revision fsm.Revision // the row's own revision; the service may have a newer one
@@ -57,35 +57,35 @@ func (w *Worker) startOperation(ctx context.Context, k rowKey, state *rowState, 
 		revision = sv.RevisionOf(*row)
 	}
 
-	w.ops.Go(func() {
-		err := w.adoptVolumes(ctx, snap.present[k])
+	r.ops.Go(func() {
+		err := r.adoptVolumes(ctx, snap.present[k])
 		if err == nil {
-			err = w.execute(ctx, k, state, row, revision, a)
+			err = r.execute(ctx, k, state, row, revision, a)
 		}
 
 		cause := context.Cause(ctx)
 		cancel(nil)
-		w.metrics.recordAction(a.verb, err)
+		r.metrics.recordAction(a.verb, err)
 
-		w.mu.Lock()
-		defer w.mu.Unlock()
+		r.mu.Lock()
+		defer r.mu.Unlock()
 
-		w.running--
+		r.running--
 		if a.run {
-			w.starts--
+			r.starts--
 		}
 
 		state.op = nil
-		w.recordOutcome(k, state, a, err, cause)
-		w.wakeFor(k.service)
+		r.recordOutcome(k, state, a, err, cause)
+		r.wakeFor(k.service)
 	})
 }
 
 // recordOutcome records the result of an operation. It logs the first failure and the recovery.
-func (w *Worker) recordOutcome(k rowKey, state *rowState, a rowAction, err, cause error) {
+func (r *Runner) recordOutcome(k rowKey, state *rowState, a rowAction, err, cause error) {
 	switch {
 	case err == nil && state.failures > 0:
-		w.log.Info("container operation succeeded after retries", "service", k.service, "number", k.number,
+		r.log.Info("container operation succeeded after retries", "service", k.service, "number", k.number,
 			"action", string(a.verb), "failures", state.failures)
 		fallthrough
 	case err == nil:
@@ -95,24 +95,24 @@ func (w *Worker) recordOutcome(k rowKey, state *rowState, a rowAction, err, caus
 		state.failures++
 		state.notBefore = time.Now().Add(retryDelay(state.failures))
 		if state.failures == 1 {
-			w.log.Warn("container operation failed, retrying", "service", k.service, "number", k.number,
-				"action", string(a.verb), "reason", w.redactSecrets(k.service, err.Error()))
+			r.log.Warn("container operation failed, retrying", "service", k.service, "number", k.number,
+				"action", string(a.verb), "reason", r.redactSecrets(k.service, err.Error()))
 		}
 	}
 }
 
 // execute performs the steps of an action in order and stops at the first failure, so that only
 // completed work is reported.
-func (w *Worker) execute(ctx context.Context, k rowKey, state *rowState, row *fsm.Container, revision fsm.Revision, a rowAction) error {
+func (r *Runner) execute(ctx context.Context, k rowKey, state *rowState, row *fsm.Container, revision fsm.Revision, a rowAction) error {
 	observed := a.report
 	if observed != nil && observed.Completed {
-		if err := w.syncVolumes(revision.Spec, k.number); err != nil {
+		if err := r.syncVolumes(revision.Spec, k.number); err != nil {
 			return err
 		}
 	}
 
 	if a.verb == verbReport && observed != nil && !a.stopsAnonymousVolumes() {
-		if err := w.reportObserved(ctx, state, *observed); err != nil {
+		if err := r.reportObserved(ctx, state, *observed); err != nil {
 			return err
 		}
 		observed = nil
@@ -121,22 +121,22 @@ func (w *Worker) execute(ctx context.Context, k rowKey, state *rowState, row *fs
 	var crashed []*crashedContainer
 	var clearErr error
 	var clearing sync.WaitGroup
-	clearing.Go(func() { crashed, clearErr = w.removeOldContainers(ctx, k, state, row, a) })
+	clearing.Go(func() { crashed, clearErr = r.removeOldContainers(ctx, k, state, row, a) })
 
 	cleared := func() error { clearing.Wait(); return clearErr }
 	defer func() { // even if the replacement does not start
 		for _, l := range crashed {
-			w.recordCrash(ctx, k, state, l)
+			r.recordCrash(ctx, k, state, l)
 		}
 	}()
 
-	if !w.canCreateConcurrently(row, a) && cleared() != nil {
+	if !r.canCreateConcurrently(row, a) && cleared() != nil {
 		return clearErr
 	}
 
 	if a.run {
 		var err error
-		if observed, err = w.startContainer(ctx, state, *row, revision, cleared, w.canStartWhenPortFree(*row, a)); err != nil {
+		if observed, err = r.startContainer(ctx, state, *row, revision, cleared, r.canStartWhenPortFree(*row, a)); err != nil {
 			return err
 		}
 
@@ -148,7 +148,7 @@ func (w *Worker) execute(ctx context.Context, k rowKey, state *rowState, row *fs
 		}
 
 		if a.localRestart {
-			w.recordLocalRestart(state, *row, observed)
+			r.recordLocalRestart(state, *row, observed)
 			observed = nil // there is no leader; a later pass reports it
 		}
 	}
@@ -157,16 +157,16 @@ func (w *Worker) execute(ctx context.Context, k rowKey, state *rowState, row *fs
 		if a.verb == verbStop && state.exitReasonCode == fsm.CauseKilled {
 			observed.Reason, observed.Code = state.exitReason, state.exitReasonCode
 		}
-		if err := w.reportObserved(ctx, state, *observed); err != nil {
+		if err := r.reportObserved(ctx, state, *observed); err != nil {
 			return err
 		}
 	}
 
 	for _, c := range a.sweep {
-		if l := w.captureCrashLog(ctx, k, row, c); l != nil {
+		if l := r.captureCrashLog(ctx, k, row, c); l != nil {
 			crashed = append(crashed, l)
 		}
-		if err := w.kill(ctx, c); err != nil {
+		if err := r.kill(ctx, c); err != nil {
 			return err
 		}
 	}
@@ -177,44 +177,44 @@ func (w *Worker) execute(ctx context.Context, k rowKey, state *rowState, row *fs
 // canCreateConcurrently reports whether the replacement can be created while the old containers are
 // being removed. It needs their port only to start, but needs its name and their adopted volumes to
 // be created.
-func (w *Worker) canCreateConcurrently(row *fsm.Container, a rowAction) bool {
+func (r *Runner) canCreateConcurrently(row *fsm.Container, a rowAction) bool {
 	return a.run && !a.stopsAnonymousVolumes() &&
-		!slices.ContainsFunc(a.kill, func(c Container) bool { return c.Name == Name(w.cfg.ClusterID(), *row) })
+		!slices.ContainsFunc(a.kill, func(c Container) bool { return c.Name == Name(r.cfg.ClusterID(), *row) })
 }
 
 // canStartWhenPortFree reports whether a free port proves that none of the old containers still has
 // a process. Two containers must never write to the same volume.
-func (w *Worker) canStartWhenPortFree(row fsm.Container, a rowAction) bool {
+func (r *Runner) canStartWhenPortFree(row fsm.Container, a rowAction) bool {
 	return len(a.stop) == 0 && !slices.ContainsFunc(a.kill, func(c Container) bool {
-		return !hasExited(c) && (c.HostIP != w.cfg.HostIP || c.HostPort != row.Port)
+		return !hasExited(c) && (c.HostIP != r.cfg.HostIP || c.HostPort != row.Port)
 	})
 }
 
 // recordLocalRestart records a restart without a leader and doubles the delay before the next one.
-func (w *Worker) recordLocalRestart(state *rowState, row fsm.Container, observed *fsm.Observe) {
+func (r *Runner) recordLocalRestart(state *rowState, row fsm.Container, observed *fsm.Observe) {
 	state.localRestartAt = time.Now().Add(backoff.Doubled(minLocalRestartDelay, state.localRestarts, maxLocalRestartDelay))
 	state.localRestarts++
-	if w.cfg.AddrChanged != nil && observed.Phase == fsm.Running {
-		w.cfg.AddrChanged(row, observed.LocalAddr)
+	if r.cfg.AddrChanged != nil && observed.Phase == fsm.Running {
+		r.cfg.AddrChanged(row, observed.LocalAddr)
 	}
 }
 
 // removeOldContainers kills and stops the containers that an action names, and returns those that
 // had crashed or were unhealthy.
-func (w *Worker) removeOldContainers(ctx context.Context, k rowKey, state *rowState, row *fsm.Container,
+func (r *Runner) removeOldContainers(ctx context.Context, k rowKey, state *rowState, row *fsm.Container,
 	a rowAction) (crashed []*crashedContainer, err error) {
 	logOnce := func(what string, c Container) {
 		if state.failures == 0 {
-			w.logRemoval(k, c, what, a.reason)
+			r.logRemoval(k, c, what, a.reason)
 		}
 	}
 
 	for _, c := range a.kill {
 		logOnce("container killed", c)
-		if l := w.captureCrashLog(ctx, k, row, c); l != nil {
+		if l := r.captureCrashLog(ctx, k, row, c); l != nil {
 			crashed = append(crashed, l)
 		}
-		if err := w.kill(ctx, c); err != nil {
+		if err := r.kill(ctx, c); err != nil {
 			return crashed, err
 		}
 	}
@@ -222,12 +222,12 @@ func (w *Worker) removeOldContainers(ctx context.Context, k rowKey, state *rowSt
 	for _, c := range a.stop {
 		logOnce("stopping container", c)
 		if stopsAsUnhealthy(row) { // the engine removes the log with the container
-			if l := w.captureCrashLog(ctx, k, row, c); l != nil {
+			if l := r.captureCrashLog(ctx, k, row, c); l != nil {
 				crashed = append(crashed, l)
 			}
 		}
 
-		if err := w.stopGracefully(ctx, k, state, row, c); err != nil {
+		if err := r.stopGracefully(ctx, k, state, row, c); err != nil {
 			return crashed, err
 		}
 	}
@@ -235,16 +235,16 @@ func (w *Worker) removeOldContainers(ctx context.Context, k rowKey, state *rowSt
 	return crashed, nil
 }
 
-func (w *Worker) logRemoval(k rowKey, c Container, what, reason string) {
-	w.log.Info(what, "service", k.service, "number", k.number, "container", c.Name, "state", c.State, "reason", reason)
+func (r *Runner) logRemoval(k rowKey, c Container, what, reason string) {
+	r.log.Info(what, "service", k.service, "number", k.number, "container", c.Name, "state", c.State, "reason", reason)
 }
 
-func (w *Worker) kill(ctx context.Context, c Container) error {
+func (r *Runner) kill(ctx context.Context, c Container) error {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout)
 	defer cancel()
 
-	err := w.engine.Kill(ctx, c.ID)
-	w.failingStops.record(ctx, c, err)
+	err := r.engine.Kill(ctx, c.ID)
+	r.failingStops.record(ctx, c, err)
 	if err != nil {
 		return fmt.Errorf("kill container %s: %w", c.Name, err)
 	}
@@ -253,17 +253,17 @@ func (w *Worker) kill(ctx context.Context, c Container) error {
 
 // reportObserved proposes a report. A refusal means that the report is stale, and the view shows
 // what to do once it has caught up.
-func (w *Worker) reportObserved(ctx context.Context, state *rowState, o fsm.Observe) error {
+func (r *Runner) reportObserved(ctx context.Context, state *rowState, o fsm.Observe) error {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 
-	_, err := w.proposer.Propose(ctx, o)
+	_, err := r.proposer.Propose(ctx, o)
 	switch {
 	case err == nil:
-		w.log.Debug("reported container state", "service", o.Service, "number", o.Number, "generation", o.Generation,
+		r.log.Debug("reported container state", "service", o.Service, "number", o.Number, "generation", o.Generation,
 			"phase", o.Phase, "reason", o.Reason)
 	case errors.Is(err, fsm.ErrStale) || errors.Is(err, fsm.ErrNoSuchRow):
-		w.log.Debug("container state report was stale", "service", o.Service, "number", o.Number, "reason", err)
+		r.log.Debug("container state report was stale", "service", o.Service, "number", o.Number, "reason", err)
 	default:
 		return fmt.Errorf("report %s/%d as %s: %w", o.Service, o.Number, o.Phase, err)
 	}

@@ -34,12 +34,12 @@ func (e exitEvent) outOfMemory() bool {
 
 // recordEvent records what an event reports before listings show it. Events only speed things up,
 // so a lost or old event does no harm.
-func (w *Worker) recordEvent(e Event) {
-	w.witness.record(e, time.Now())
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (r *Runner) recordEvent(e Event) {
+	r.witness.record(e, time.Now())
+	r.mu.Lock()
+	defer r.mu.Unlock()
 
-	exit := w.exits[e.ID]
+	exit := r.exits[e.ID]
 	switch e.Kind {
 	case "oom":
 		exit.oomAt = e.At
@@ -50,16 +50,16 @@ func (w *Worker) recordEvent(e Event) {
 		}
 		exit.at, exit.code = e.At, code
 	case "start":
-		delete(w.exits, e.ID)
+		delete(r.exits, e.ID)
 		return
 	default:
 		return
 	}
 
-	w.exits[e.ID] = exit
+	r.exits[e.ID] = exit
 }
 
-// exitedBefore reports whether the container had exited before the worker killed it. SIGKILL gives
+// exitedBefore reports whether the container had exited before the runner killed it. SIGKILL gives
 // exit code 137 regardless of the sender, so in that case the time decides.
 func (e exitEvent) exitedBefore(killed time.Time) bool {
 	if e.at.IsZero() {
@@ -91,12 +91,12 @@ func (e exitEvent) applyTo(c Container) Container {
 
 // markDying marks the listed containers that have exited according to events. It keeps the events
 // that a listing may still miss and drops the rest.
-func (w *Worker) markDying(list []Container, now time.Time) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (r *Runner) markDying(list []Container, now time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 
 	kept := map[string]exitEvent{}
-	for id, exit := range w.exits {
+	for id, exit := range r.exits {
 		if !exit.at.IsZero() && now.Sub(exit.at) < exitEventRetention {
 			kept[id] = exit
 		}
@@ -104,7 +104,7 @@ func (w *Worker) markDying(list []Container, now time.Time) {
 
 	for i := range list {
 		c := &list[i]
-		exit, hasEvent := w.exits[c.ID]
+		exit, hasEvent := r.exits[c.ID]
 		if !hasEvent {
 			continue
 		}
@@ -124,5 +124,5 @@ func (w *Worker) markDying(list []Container, now time.Time) {
 		}
 	}
 
-	w.exits = kept
+	r.exits = kept
 }

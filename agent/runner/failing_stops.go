@@ -62,8 +62,8 @@ func (f *failingStops) forgetEnded(list []Container) {
 }
 
 // FailingStop returns the name of a container that this node keeps failing to end, or "".
-func (w *Worker) FailingStop() (name, reason string, since time.Time) {
-	f := &w.failingStops
+func (r *Runner) FailingStop() (name, reason string, since time.Time) {
+	f := &r.failingStops
 	f.mu.Lock()
 	defer f.mu.Unlock()
 

@@ -24,7 +24,7 @@ const (
 )
 
 // initFailedRE matches what Docker's init prints if it cannot start the container's program.
-var initFailedRE = regexp.MustCompile(`^\[FATAL tini \(\d+\)\] (exec [\w./-]{1,100} failed: [A-Za-z ]{1,50})`)
+var initFailedRE = regexp.MustCompile(`^\[FATAL tini \(\d+\)\] (exec [\r./-]{1,100} failed: [A-Za-z ]{1,50})`)
 
 // knownFailures are the errors of containers that need more than the default restrictions allow.
 // Each has the text that programs and C libraries print, and a hint that names the spec key to
@@ -72,29 +72,29 @@ func hintFromLog(output string, redact func(string) string) string {
 // addHints sets the Reason of exited containers to a hint from their logs, which are read once per
 // container. The logs of killed containers are skipped: no restriction made them exit, and reading
 // them would delay the restart.
-func (w *Worker) addHints(ctx context.Context, list []Container) {
+func (r *Runner) addHints(ctx context.Context, list []Container) {
 	known := map[string]string{}
 	for i := range list {
 		c := &list[i]
-		c.Reason = w.redactSecrets(c.Labels[LabelService], c.Reason)
-		*c = w.witness.withKillHint(*c)
+		c.Reason = r.redactSecrets(c.Labels[LabelService], c.Reason)
+		*c = r.witness.withKillHint(*c)
 
 		failedByItself := hasExitCode(*c) && c.ExitCode > 0 && c.ExitCode != killedCode
 		if !failedByItself || c.Reason != "" {
 			continue
 		}
 
-		hint, cached := w.hints[c.ID]
+		hint, cached := r.hints[c.ID]
 		if !cached {
 			ctx, cancel := context.WithTimeout(ctx, hintTimeout)
 			var text bytes.Buffer
-			if w.engine.Logs(ctx, c.ID, Output{Lines: hintLines}, &text) == nil {
-				hint = hintFromLog(text.String(), func(s string) string { return w.redactSecrets(c.Labels[LabelService], s) })
+			if r.engine.Logs(ctx, c.ID, Output{Lines: hintLines}, &text) == nil {
+				hint = hintFromLog(text.String(), func(s string) string { return r.redactSecrets(c.Labels[LabelService], s) })
 			}
 			cancel()
 		}
 		known[c.ID], c.Reason = hint, hint
 	}
 
-	w.hints = known
+	r.hints = known
 }

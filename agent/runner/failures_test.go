@@ -59,7 +59,7 @@ func TestStartIsRetriedWhenPortBecomesFree(t *testing.T) {
 	})
 }
 
-// The leader handles the backoff after a failed start. The worker reports the reason once, and does
+// The leader handles the backoff after a failed start. The runner reports the reason once, and does
 // not retry until the next generation.
 func TestFailedStartIsReportedOnce(t *testing.T) {
 	foreign := func(h *testNode) {
@@ -129,7 +129,7 @@ func TestEngineOutageReportsNothingAsStopped(t *testing.T) {
 			h.wantRow(n, fsm.Running, "") // an engine outage does not mean that the container has exited
 		}
 		h.wantRow(3, fsm.Pending, "")
-		reason, since := h.w.Impaired()
+		reason, since := h.runner.Impaired()
 		if !strings.Contains(reason, "unavailable") || time.Since(since) < 50*time.Second {
 			t.Errorf("impaired: %q since %s", reason, since)
 		}
@@ -141,7 +141,7 @@ func TestEngineOutageReportsNothingAsStopped(t *testing.T) {
 		h.wantRow(1, fsm.Stopped, "exit code 137")
 		h.wantRow(2, fsm.Running, "")
 		h.wantRow(3, fsm.Running, "")
-		if reason, _ := h.w.Impaired(); reason != "" {
+		if reason, _ := h.runner.Impaired(); reason != "" {
 			t.Errorf("still impaired: %s", reason)
 		}
 		h.engine.crash(h.containerName(2), 1, "") // events are received again

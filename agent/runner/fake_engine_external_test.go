@@ -45,7 +45,7 @@ func (fe *fakeEngine) setState(name, state string) {
 	})
 }
 
-// addExternal adds a container that the worker did not create.
+// addExternal adds a container that the runner did not create.
 func (fe *fakeEngine) addExternal(c runner.Container) {
 	fe.locked(func() {
 		fe.serial++

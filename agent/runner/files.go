@@ -18,11 +18,11 @@ import (
 // writeFiles writes the files of a container that is about to start, and adds their mounts to its
 // spec. Their directory is named after the container and is not accessible to other users of the
 // host.
-func (w *Worker) writeFiles(spec *Spec, files []appspec.File) error {
+func (r *Runner) writeFiles(spec *Spec, files []appspec.File) error {
 	if len(files) == 0 {
 		return nil
 	}
-	dir := filepath.Join(w.cfg.FilesDir, spec.Name)
+	dir := filepath.Join(r.cfg.FilesDir, spec.Name)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("create directory for files: %w", err)
 	}
@@ -70,13 +70,13 @@ func writeFile(spec *Spec, path string, f appspec.File) error {
 // sweepFiles removes the files of containers that no longer exist, including those left by an
 // earlier run of the daemon. It skips rows that were busy at the time of the listing, which may
 // have a newer container.
-func (w *Worker) sweepFiles(ctx context.Context, list []Container, busy map[rowKey]bool) {
-	dirs, err := os.ReadDir(w.cfg.FilesDir)
+func (r *Runner) sweepFiles(ctx context.Context, list []Container, busy map[rowKey]bool) {
+	dirs, err := os.ReadDir(r.cfg.FilesDir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return
 	}
 
-	busyNow := w.busyRows() // a one-off container may have got its files since the listing
+	busyNow := r.busyRows() // a one-off container may have got its files since the listing
 	for _, f := range dirs {
 		needed := slices.ContainsFunc(list, func(c Container) bool { return c.Name == f.Name() })
 		for _, rows := range []map[rowKey]bool{busy, busyNow} {
@@ -87,14 +87,14 @@ func (w *Worker) sweepFiles(ctx context.Context, list []Container, busy map[rowK
 			}
 		}
 		if !needed {
-			err = errors.Join(err, w.removeFiles(ctx, filepath.Join(w.cfg.FilesDir, f.Name())))
+			err = errors.Join(err, r.removeFiles(ctx, filepath.Join(r.cfg.FilesDir, f.Name())))
 		}
 	}
-	if err != nil && !w.sweepFailed {
-		w.log.Warn("failed to remove files of deleted containers, retrying", "reason", err)
+	if err != nil && !r.sweepFailed {
+		r.log.Warn("failed to remove files of deleted containers, retrying", "reason", err)
 	}
 
-	w.sweepFailed = err != nil
+	r.sweepFailed = err != nil
 }
 
 // fileRemover is an Engine that can remove what the users of its containers own.
@@ -102,8 +102,8 @@ type fileRemover interface {
 	RemoveAll(ctx context.Context, dir string) error
 }
 
-func (w *Worker) removeFiles(ctx context.Context, dir string) error {
-	if remover, ok := w.engine.(fileRemover); ok {
+func (r *Runner) removeFiles(ctx context.Context, dir string) error {
+	if remover, ok := r.engine.(fileRemover); ok {
 		return remover.RemoveAll(ctx, dir)
 	}
 	return os.RemoveAll(dir)

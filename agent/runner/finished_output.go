@@ -14,10 +14,10 @@ import (
 )
 
 // finishedHere returns the finished container with that number, if it ran on this node.
-func (w *Worker) finishedHere(k rowKey) (fsm.FinishedContainer, bool) {
-	sv, _ := w.views.View().Service(k.service)
+func (r *Runner) finishedHere(k rowKey) (fsm.FinishedContainer, bool) {
+	sv, _ := r.views.View().Service(k.service)
 	for _, f := range sv.FinishedContainers() {
-		if f.Number == k.number && f.Node == w.cfg.Node {
+		if f.Number == k.number && f.Node == r.cfg.Node {
 			return f, true
 		}
 	}
@@ -26,8 +26,8 @@ func (w *Worker) finishedHere(k rowKey) (fsm.FinishedContainer, bool) {
 
 // finishedOutputPath returns the file that holds finishedLabel on its first line, followed by the
 // container's output.
-func (w *Worker) finishedOutputPath(k rowKey) string {
-	return filepath.Join(w.cfg.CrashLogDir, fmt.Sprintf("%s-%d.output", k.service, k.number))
+func (r *Runner) finishedOutputPath(k rowKey) string {
+	return filepath.Join(r.cfg.CrashLogDir, fmt.Sprintf("%s-%d.output", k.service, k.number))
 }
 
 func finishedLabel(f fsm.FinishedContainer) string {
@@ -36,31 +36,31 @@ func finishedLabel(f fsm.FinishedContainer) string {
 
 // saveFinishedOutput keeps the output of c if it is a finished container, which is about to be
 // removed. It reports whether c has completed.
-func (w *Worker) saveFinishedOutput(ctx context.Context, k rowKey, c Container) (completed bool) {
-	f, ok := w.finishedHere(k)
+func (r *Runner) saveFinishedOutput(ctx context.Context, k rowKey, c Container) (completed bool) {
+	f, ok := r.finishedHere(k)
 	if !ok || versionOf(c) != (rowVersion{f.Created, f.Generation}) {
 		return false
 	}
-	if w.cfg.CrashLogDir == "" || c.State == stateRemoving {
+	if r.cfg.CrashLogDir == "" || c.State == stateRemoving {
 		return !f.Failed
 	}
-	err := os.MkdirAll(w.cfg.CrashLogDir, 0o700)
+	err := os.MkdirAll(r.cfg.CrashLogDir, 0o700)
 	if err == nil {
-		err = disk.WriteAtomically(w.finishedOutputPath(k), []byte(finishedLabel(f)+"\n"+w.readTaskOutput(ctx, c)))
+		err = disk.WriteAtomically(r.finishedOutputPath(k), []byte(finishedLabel(f)+"\n"+r.readTaskOutput(ctx, c)))
 	}
-	if err = errors.Join(err, w.pruneCrashLogs()); err != nil {
-		w.log.Warn("failed to save output of finished container", "service", k.service, "number", k.number, "reason", err)
+	if err = errors.Join(err, r.pruneCrashLogs()); err != nil {
+		r.log.Warn("failed to save output of finished container", "service", k.service, "number", k.number, "reason", err)
 	}
 	return !f.Failed
 }
 
 // copyFinishedOutput writes the saved output of a finished container to out, if there is any.
-func (w *Worker) copyFinishedOutput(k rowKey, o Output, out io.Writer) (found bool, err error) {
-	f, ok := w.finishedHere(k)
+func (r *Runner) copyFinishedOutput(k rowKey, o Output, out io.Writer) (found bool, err error) {
+	f, ok := r.finishedHere(k)
 	if !ok {
 		return false, nil
 	}
-	content, err := os.ReadFile(w.finishedOutputPath(k))
+	content, err := os.ReadFile(r.finishedOutputPath(k))
 	if err != nil && !os.IsNotExist(err) {
 		return true, fmt.Errorf("read the output of %s: %w", k, err)
 	}

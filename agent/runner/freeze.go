@@ -15,7 +15,7 @@ import (
 	"orch/fsm"
 )
 
-// stateFrozen is specific to the worker. FreezeVolumes has paused the container, which counts as
+// stateFrozen is specific to the runner. FreezeVolumes has paused the container, which counts as
 // running: it is not killed instead of being stopped.
 const stateFrozen = "frozen"
 
@@ -55,8 +55,8 @@ type Watchdog interface {
 // The containers are resumed when thaw is called, and at the deadline at the latest, even if this
 // process dies. thaw returns nil only if all of them stayed paused until then and now run again.
 // Later calls return the same result.
-func (w *Worker) FreezeVolumes(ctx context.Context, keys []string, deadline time.Time) (thaw func() error, err error) {
-	if w.cfg.Pauser == nil || w.cfg.Watchdog == nil {
+func (r *Runner) FreezeVolumes(ctx context.Context, keys []string, deadline time.Time) (thaw func() error, err error) {
+	if r.cfg.Pauser == nil || r.cfg.Watchdog == nil {
 		return nil, errors.New("this node cannot pause containers")
 	}
 
@@ -64,12 +64,12 @@ func (w *Worker) FreezeVolumes(ctx context.Context, keys []string, deadline time
 	defer cancel()
 
 	// Nodes that share a volume directory and an engine may all have users.
-	fr := &freezer{Worker: w, labels: map[string]string{LabelCluster: w.cfg.ClusterID()}, deadline: deadline, done: func(bool) {}}
+	fr := &freezer{Runner: r, labels: map[string]string{LabelCluster: r.cfg.ClusterID()}, deadline: deadline, done: func(bool) {}}
 	for _, key := range keys {
-		fr.dirs = append(fr.dirs, filepath.Join(w.cfg.VolumeDir, key))
+		fr.dirs = append(fr.dirs, filepath.Join(r.cfg.VolumeDir, key))
 	}
 
-	if fr.freeze, err = w.gate.beginFreeze(ctx, keys); err != nil {
+	if fr.freeze, err = r.gate.beginFreeze(ctx, keys); err != nil {
 		return nil, err
 	}
 	if err := fr.pause(ctx); err != nil {
@@ -86,7 +86,7 @@ func (w *Worker) FreezeVolumes(ctx context.Context, keys []string, deadline time
 
 // freezer carries out one call of FreezeVolumes.
 type freezer struct {
-	*Worker
+	*Runner
 	freeze   *volumeFreeze
 	labels   map[string]string
 	dirs     []string
@@ -215,9 +215,9 @@ func (fr *freezer) resume() error {
 
 // markFrozen marks the containers that a listing, begun at the given time, shows as paused because
 // of a freeze.
-func (w *Worker) markFrozen(list []Container, listed time.Time) {
+func (r *Runner) markFrozen(list []Container, listed time.Time) {
 	for i, c := range list {
-		if c.State == statePaused && w.FrozenSince(c.ID, listed) {
+		if c.State == statePaused && r.FrozenSince(c.ID, listed) {
 			list[i].State = stateFrozen
 		}
 	}

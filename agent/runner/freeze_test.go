@@ -98,7 +98,7 @@ func withGuardedRow(t *testing.T, f func(h *testNode, g *fakeGuard)) {
 }
 
 func (tn *testNode) freezeData(limit time.Duration) (func() error, error) {
-	return tn.w.FreezeVolumes(tn.t.Context(), []string{"data"}, time.Now().Add(limit))
+	return tn.runner.FreezeVolumes(tn.t.Context(), []string{"data"}, time.Now().Add(limit))
 }
 
 func (tn *testNode) mustFreeze() func() error {
@@ -139,7 +139,7 @@ func TestFreezeDefersStartsAndStops(t *testing.T) {
 		if h.logs.count("container killed") > 0 {
 			t.Error("the frozen container was killed, want a graceful stop")
 		}
-		if !h.w.FrozenSince(name, began) || h.w.FrozenSince(name, time.Now()) {
+		if !h.runner.FrozenSince(name, began) || h.runner.FrozenSince(name, time.Now()) {
 			t.Error("FrozenSince must be true only for times before the thaw")
 		}
 	})
@@ -240,7 +240,7 @@ func TestNothingStartsWithoutALease(t *testing.T) {
 		g.locked(func() { g.noLease, g.stopReasons[c.ID] = noLease, "the lease expired" })
 		g.crash(c.Name, 0, "")
 		h.advance(time.Minute)
-		_, err := h.w.RunOneOff(t.Context(), h.row(1), []string{"sh"}, func(runner.Spec) (int, error) {
+		_, err := h.runner.RunOneOff(t.Context(), h.row(1), []string{"sh"}, func(runner.Spec) (int, error) {
 			t.Error("a one-off container was started")
 			return 0, nil
 		})

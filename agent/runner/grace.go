@@ -37,18 +37,18 @@ func graceOf(sv fsm.Service, row *fsm.Container, c Container) time.Duration {
 }
 
 // stopGracefully stops a container, and records it if that took a kill.
-func (w *Worker) stopGracefully(ctx context.Context, k rowKey, state *rowState, row *fsm.Container, c Container) error {
-	v := w.views.View()
+func (r *Runner) stopGracefully(ctx context.Context, k rowKey, state *rowState, row *fsm.Container, c Container) error {
+	v := r.views.View()
 	sv, _ := v.Service(k.service)
 	grace := graceOf(sv, row, c)
 
-	killed, err := w.stop(ctx, c, grace)
+	killed, err := r.stop(ctx, c, grace)
 	if err != nil || !killed {
 		return err
 	}
 
 	reason := killReason(sv, grace)
-	w.log.Warn("container killed", "service", k.service, "number", k.number, "container", c.Name, "reason", reason)
+	r.log.Warn("container killed", "service", k.service, "number", k.number, "container", c.Name, "reason", reason)
 
 	if v.AtLevel() < fsm.ExplicitSettingsLevel {
 		return nil
@@ -59,7 +59,7 @@ func (w *Worker) stopGracefully(ctx context.Context, k rowKey, state *rowState, 
 	}
 
 	// No report on a row will say so. If the note fails, only the log has it.
-	_ = w.proposeNote(ctx, fsm.Note{What: "stopped", Service: k.service, Number: k.number, Node: w.cfg.Node,
+	_ = r.proposeNote(ctx, fsm.Note{What: "stopped", Service: k.service, Number: k.number, Node: r.cfg.Node,
 		Reason: reason, Code: fsm.CauseKilled})
 	return nil
 }
@@ -75,8 +75,8 @@ func killReason(sv fsm.Service, grace time.Duration) string {
 }
 
 // stop gives a container its stop signal and grace period, and removes it.
-func (w *Worker) stop(ctx context.Context, c Container, grace time.Duration) (killed bool, err error) {
-	done, err := w.gate.beginStop(ctx, c.ID)
+func (r *Runner) stop(ctx context.Context, c Container, grace time.Duration) (killed bool, err error) {
+	done, err := r.gate.beginStop(ctx, c.ID)
 	if err != nil {
 		return false, err
 	}
@@ -85,13 +85,13 @@ func (w *Worker) stop(ctx context.Context, c Container, grace time.Duration) (ki
 	ctx, cancel := context.WithTimeout(ctx, grace+killTimeout)
 	defer cancel()
 
-	if reporter, ok := w.engine.(killReporter); ok {
+	if reporter, ok := r.engine.(killReporter); ok {
 		killed, err = reporter.StopOrKill(ctx, c.ID, grace)
 	} else {
-		err = w.engine.Stop(ctx, c.ID, grace)
+		err = r.engine.Stop(ctx, c.ID, grace)
 	}
 
-	w.failingStops.record(ctx, c, err)
+	r.failingStops.record(ctx, c, err)
 	if err != nil {
 		return false, fmt.Errorf("stop container %s: %w", c.Name, err)
 	}

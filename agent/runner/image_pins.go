@@ -26,7 +26,7 @@ const (
 // pinOperation is the creation or the removal of a pin. A removal has the container's ID, and a creation has none.
 type pinOperation struct{ service, name, id string }
 
-// pinTracker is the worker's state for pins. w.mu guards it.
+// pinTracker is the runner's state for pins. r.mu guards it.
 type pinTracker struct {
 	running map[pinOperation]bool
 	ended   map[pinOperation]time.Time // within pinRetry
@@ -49,41 +49,41 @@ func withoutPins(list []Container) (others, pins []Container) {
 }
 
 // pinName differs between nodes, because they may share an engine.
-func (w *Worker) pinName(service string, r fsm.Revision) string {
-	sum := sha256.Sum256([]byte(w.cfg.ClusterID() + " " + w.cfg.Node + " " + r.ImageKey()))
+func (r *Runner) pinName(service string, revision fsm.Revision) string {
+	sum := sha256.Sum256([]byte(r.cfg.ClusterID() + " " + r.cfg.Node + " " + revision.ImageKey()))
 	return fmt.Sprintf("%s-%.6x%s", service, sum, pinSuffix)
 }
 
-// reconcilePins creates and removes pins, and returns the services that still wait for a pin. The caller holds w.mu.
-func (w *Worker) reconcilePins(ctx context.Context, snap passSnapshot, existing []Container) map[string]bool {
-	if w.cfg.PinImage == nil {
+// reconcilePins creates and removes pins, and returns the services that still wait for a pin. The caller holds r.mu.
+func (r *Runner) reconcilePins(ctx context.Context, snap passSnapshot, existing []Container) map[string]bool {
+	if r.cfg.PinImage == nil {
 		return nil
 	}
 
-	maps.DeleteFunc(w.pins.ended, func(_ pinOperation, at time.Time) bool { return snap.now.Sub(at) >= pinRetry })
+	maps.DeleteFunc(r.pins.ended, func(_ pinOperation, at time.Time) bool { return snap.now.Sub(at) >= pinRetry })
 
 	waiting := map[string]bool{}
 	for _, row := range snap.rows {
 		for _, revision := range PinsToCreate(snap.view, row) {
-			op := pinOperation{service: row.Service, name: w.pinName(row.Service, revision)}
+			op := pinOperation{service: row.Service, name: r.pinName(row.Service, revision)}
 			exists := slices.ContainsFunc(existing, func(c Container) bool { return c.Name == op.name })
-			if _, tried := w.pins.ended[op]; exists || tried {
+			if _, tried := r.pins.ended[op]; exists || tried {
 				continue
 			}
 
 			waiting[row.Service] = true
-			w.startPinOperation(op, func() error { return w.createPin(ctx, op, revision) })
+			r.startPinOperation(op, func() error { return r.createPin(ctx, op, revision) })
 		}
 	}
 
 	for _, c := range existing {
 		op := pinOperation{service: c.Labels[LabelService], name: c.Name, id: c.ID}
-		delete(w.pins.ended, pinOperation{service: op.service, name: op.name}) // the next update may need it again
+		delete(r.pins.ended, pinOperation{service: op.service, name: op.name}) // the next update may need it again
 
-		isPinOf := func(r fsm.Revision) bool { return w.pinName(op.service, r) == c.Name }
+		isPinOf := func(revision fsm.Revision) bool { return r.pinName(op.service, revision) == c.Name }
 		isKept := slices.ContainsFunc(PinsToKeep(snap.view, op.service), isPinOf)
-		if _, tried := w.pins.ended[op]; !isKept && !tried {
-			w.startPinOperation(op, func() error { return w.kill(ctx, c) })
+		if _, tried := r.pins.ended[op]; !isKept && !tried {
+			r.startPinOperation(op, func() error { return r.kill(ctx, c) })
 		}
 	}
 
@@ -91,37 +91,37 @@ func (w *Worker) reconcilePins(ctx context.Context, snap passSnapshot, existing 
 }
 
 // startPinOperation does nothing at the limit, because the end of an operation triggers the next pass.
-func (w *Worker) startPinOperation(op pinOperation, do func() error) {
-	if w.pins.running[op] || len(w.pins.running) >= maxPinOperations {
+func (r *Runner) startPinOperation(op pinOperation, do func() error) {
+	if r.pins.running[op] || len(r.pins.running) >= maxPinOperations {
 		return
 	}
 
-	w.pins.running[op] = true
-	w.ops.Go(func() {
+	r.pins.running[op] = true
+	r.ops.Go(func() {
 		if err := do(); err != nil {
-			w.log.Warn("failed to pin or unpin an image", "service", op.service, "container", op.name, "reason", err)
+			r.log.Warn("failed to pin or unpin an image", "service", op.service, "container", op.name, "reason", err)
 		}
 
-		w.mu.Lock()
-		defer w.mu.Unlock()
+		r.mu.Lock()
+		defer r.mu.Unlock()
 
-		delete(w.pins.running, op)
-		w.pins.ended[op] = time.Now()
-		w.wakeFor(op.service)
+		delete(r.pins.running, op)
+		r.pins.ended[op] = time.Now()
+		r.wakeFor(op.service)
 	})
 }
 
 // createPin outlasts a shutdown, because Docker completes a canceled creation, which a purge could then miss.
-func (w *Worker) createPin(ctx context.Context, op pinOperation, revision fsm.Revision) error {
+func (r *Runner) createPin(ctx context.Context, op pinOperation, revision fsm.Revision) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pinTimeout)
 	defer cancel()
 
 	var spec Spec
-	if err := w.resolveImage(ctx, &spec, revision); err != nil {
+	if err := r.resolveImage(ctx, &spec, revision); err != nil {
 		return err
 	}
 
-	labels := w.nodeLabels()
+	labels := r.nodeLabels()
 	labels[LabelService] = op.service
-	return w.cfg.PinImage(ctx, op.name, spec.ImageID, labels)
+	return r.cfg.PinImage(ctx, op.name, spec.ImageID, labels)
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // A VOLUME of an image that lies outside the service's volumes is kept for one row on one node, in
-// VolumeDir/.image-volumes/NODE/SERVICE/NUMBER. The engine fills these directories; the worker frees them.
+// VolumeDir/.image-volumes/NODE/SERVICE/NUMBER. The engine fills these directories; the runner frees them.
 const (
 	imageVolumesDir = ".image-volumes"
 	// imageVolumeRetention is how long they are kept after the node last had the row.
@@ -50,10 +50,10 @@ type volumeAdopter interface {
 // adoptVolumes saves the anonymous volumes of exited containers. It precedes every action, because
 // the next container needs the data, and a volume may be moved once its row is reported as stopped.
 // Kill and Stop do the same for running containers.
-func (w *Worker) adoptVolumes(ctx context.Context, present []Container) error {
+func (r *Runner) adoptVolumes(ctx context.Context, present []Container) error {
 	ctx, cancel := context.WithTimeout(ctx, killTimeout) // a longer copy continues, and the next attempt waits for it
 	defer cancel()
-	adopter, canAdopt := w.engine.(volumeAdopter)
+	adopter, canAdopt := r.engine.(volumeAdopter)
 	for _, c := range present {
 		if canAdopt && c.AnonymousVolumes && hasExited(c) {
 			if err := adopter.AdoptVolumes(ctx, c.ID); err != nil {
@@ -78,13 +78,13 @@ type volumeSweeper struct {
 
 // sweepImageVolumes frees the image volumes of rows that this node no longer has. It runs within a
 // pass, so no container starts between the decision and the rename into the trash.
-func (w *Worker) sweepImageVolumes(snap passSnapshot, busy map[rowKey]bool) {
-	if w.cfg.VolumeDir == "" || snap.now.Before(w.sweeper.next) || w.sweeper.busy.Load() {
+func (r *Runner) sweepImageVolumes(snap passSnapshot, busy map[rowKey]bool) {
+	if r.cfg.VolumeDir == "" || snap.now.Before(r.sweeper.next) || r.sweeper.busy.Load() {
 		return
 	}
-	w.sweeper.next = snap.now.Add(volumeSweepInterval)
+	r.sweeper.next = snap.now.Add(volumeSweepInterval)
 
-	dir := filepath.Join(w.cfg.VolumeDir, imageVolumesDir, w.cfg.Node)
+	dir := filepath.Join(r.cfg.VolumeDir, imageVolumesDir, r.cfg.Node)
 	expired, err := expireImageVolumes(dir, snap.now, func(k rowKey) bool {
 		_, exists := snap.view.Service(k.service)
 		stopped := exists && len(snap.view.Rows(k.service)) == 0
@@ -99,24 +99,24 @@ func (w *Worker) sweepImageVolumes(snap passSnapshot, busy map[rowKey]bool) {
 	}
 
 	for _, k := range expired {
-		w.log.Info("deleting the image volumes of a container that left this node", "service", k.service,
+		r.log.Info("deleting the image volumes of a container that left this node", "service", k.service,
 			"number", k.number, "unused_for", imageVolumeRetention)
 	}
-	if err != nil && !w.sweeper.failing {
-		w.log.Warn("failed to free unused image volumes", "reason", err)
+	if err != nil && !r.sweeper.failing {
+		r.log.Warn("failed to free unused image volumes", "reason", err)
 	}
 
-	w.sweeper.failing = err != nil
+	r.sweeper.failing = err != nil
 	trash := filepath.Join(dir, trashDir)
 	if _, err := os.Lstat(trash); err != nil {
 		return
 	}
 
-	w.sweeper.busy.Store(true)
-	w.ops.Go(func() {
-		defer w.sweeper.busy.Store(false)
+	r.sweeper.busy.Store(true)
+	r.ops.Go(func() {
+		defer r.sweeper.busy.Store(false)
 		if err := os.RemoveAll(trash); err != nil && len(expired) > 0 {
-			w.log.Warn("failed to delete unused image volumes: remove the directory as root", "directory", trash, "reason", err)
+			r.log.Warn("failed to delete unused image volumes: remove the directory as root", "directory", trash, "reason", err)
 		}
 	})
 }

@@ -26,9 +26,9 @@ func jobKey(service, job string, run uint64) taskKey {
 }
 
 // activeRuns returns the keys of the runs of a service that this node has to report.
-func (w *Worker) activeRuns(sv fsm.Service) (keys []taskKey) {
+func (r *Runner) activeRuns(sv fsm.Service) (keys []taskKey) {
 	for _, j := range sv.Jobs {
-		if run, active := j.ActiveRun(); active && run.Node == w.cfg.Node {
+		if run, active := j.ActiveRun(); active && run.Node == r.cfg.Node {
 			keys = append(keys, jobKey(sv.Name, j.Name, run.ID))
 		}
 	}
@@ -36,14 +36,14 @@ func (w *Worker) activeRuns(sv fsm.Service) (keys []taskKey) {
 }
 
 // jobState is taskState for the run of a job.
-func (w *Worker) jobState(sv fsm.Service, k taskKey) (awaited, wanted bool) {
-	awaited = slices.Contains(w.activeRuns(sv), k)
+func (r *Runner) jobState(sv fsm.Service, k taskKey) (awaited, wanted bool) {
+	awaited = slices.Contains(r.activeRuns(sv), k)
 	return awaited, awaited && sv.JobWanted(k.job)
 }
 
 // jobSupervisor is what one daemon knows about a run.
 type jobSupervisor struct {
-	*Worker
+	*Runner
 	key   taskKey
 	claim string
 	// attempted is set before the engine is asked to start the container. It is never asked again,
@@ -55,19 +55,19 @@ type jobSupervisor struct {
 
 // superviseJob is superviseTask for the run of a job. It also enforces the timeout, so that this
 // works without a leader.
-func (w *Worker) superviseJob(ctx context.Context, k taskKey) {
-	s := &jobSupervisor{Worker: w, key: k, claim: rand.Text(), cause: fsm.CauseOther}
-	end := fsm.EndJob{Service: k.service, Job: k.job, Run: k.build, Node: w.cfg.Node}
-	w.retryTask(ctx, k, func() (err error) {
+func (r *Runner) superviseJob(ctx context.Context, k taskKey) {
+	s := &jobSupervisor{Runner: r, key: k, claim: rand.Text(), cause: fsm.CauseOther}
+	end := fsm.EndJob{Service: k.service, Job: k.job, Run: k.build, Node: r.cfg.Node}
+	r.retryTask(ctx, k, func() (err error) {
 		end.Status, end.Reason, err = s.awaitResult(ctx)
 		return err
 	})
 	end.Reason, end.Code = fsm.ShortenReason(end.Reason, 0), s.cause
 	if end.Status != fsm.JobSucceeded && end.Status != fsm.JobFailed {
-		w.retryTask(ctx, k, func() error { return w.stopTask(ctx, k) })
+		r.retryTask(ctx, k, func() error { return r.stopTask(ctx, k) })
 	}
-	w.reportTaskEnd(ctx, k, end)
-	w.retryTask(ctx, k, func() error { return w.removeTask(ctx, k) })
+	r.reportTaskEnd(ctx, k, end)
+	r.retryTask(ctx, k, func() error { return r.removeTask(ctx, k) })
 }
 
 // awaitResult starts the run if it may, and returns when it has exited or has to be stopped. After

@@ -19,7 +19,7 @@ func jobSpec(image string, timeout time.Duration) appspec.Spec {
 		Jobs: map[string]appspec.Job{"backup": job}}.WithDefaults()
 }
 
-// withJob runs f with a pending run of shop/backup on the node, whose worker has not been started.
+// withJob runs f with a pending run of shop/backup on the node, whose runner has not been started.
 func withJob(t *testing.T, timeout time.Duration, f func(h *testNode)) {
 	t.Helper()
 	dir := t.TempDir()
@@ -172,7 +172,7 @@ func TestJobOutputIsKeptForTheLastRuns(t *testing.T) {
 		}
 		h.wantRun(fsm.JobRunning, 9)
 		var out bytes.Buffer
-		if err := h.w.JobLogs(t.Context(), "shop", "backup", h.job().Runs[0].ID, runner.Output{}, &out); err != nil || out.Len() == 0 {
+		if err := h.runner.JobLogs(t.Context(), "shop", "backup", h.job().Runs[0].ID, runner.Output{}, &out); err != nil || out.Len() == 0 {
 			t.Errorf("output of the oldest run = %q, %v", &out, err)
 		}
 		files, _ := filepath.Glob(filepath.Join(h.crashLogDir, "jobs", "*"))

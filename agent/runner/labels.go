@@ -58,12 +58,12 @@ func Name(clusterID string, row fsm.Container) string {
 }
 
 // nodeLabels returns the two labels that mark a container as owned by this node.
-func (w *Worker) nodeLabels() map[string]string {
-	return map[string]string{LabelCluster: w.cfg.ClusterID(), LabelNode: w.cfg.Node}
+func (r *Runner) nodeLabels() map[string]string {
+	return map[string]string{LabelCluster: r.cfg.ClusterID(), LabelNode: r.cfg.Node}
 }
 
-func (w *Worker) rowLabels(row fsm.Container) map[string]string {
-	l := w.nodeLabels()
+func (r *Runner) rowLabels(row fsm.Container) map[string]string {
+	l := r.nodeLabels()
 	l[LabelService] = row.Service
 	l[LabelNumber] = strconv.Itoa(row.Number)
 	l[LabelGeneration] = strconv.FormatUint(row.Generation, 10)

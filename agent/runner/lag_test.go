@@ -140,7 +140,8 @@ func TestLogsReadsNewestContainer(t *testing.T) {
 		h.caughtUp = make(chan struct{})
 		h.start()
 		var b strings.Builder
-		if err := h.w.Logs(context.Background(), "acts", 1, runner.Output{}, &b); err != nil || b.String() != "newest" {
+		if err := h.runner.Logs(context.Background(), "acts", 1, runner.Output{}, &b); err != nil ||
+			b.String() != "newest" {
 			t.Errorf("logs %q, %v", b.String(), err)
 		}
 	})
@@ -154,11 +155,11 @@ func TestLogsOfExitedContainer(t *testing.T) {
 		h.engine.crash(h.containerName(1), 1, "")
 		h.advance(soon)
 		var b strings.Builder
-		if err := h.w.Logs(context.Background(), "acts", 1, runner.Output{}, &b); err != nil ||
+		if err := h.runner.Logs(context.Background(), "acts", 1, runner.Output{}, &b); err != nil ||
 			b.String() != "started "+h.containerName(1)+"\n" {
 			t.Errorf("logs of an ended container: %q, %v", b.String(), err)
 		}
-		err := h.w.Logs(context.Background(), "acts", 2, runner.Output{}, &b)
+		err := h.runner.Logs(context.Background(), "acts", 2, runner.Output{}, &b)
 		if !errors.Is(err, runner.ErrNoContainer) || !strings.Contains(err.Error(), "acts/2 on n1") {
 			t.Errorf("logs of none: %v", err)
 		}
@@ -210,12 +211,12 @@ func TestShutdownIsNotAnEngineFailure(t *testing.T) {
 		h.startWith(hungListEngine{h.engine})
 		h.advance(soon)
 		h.stop()
-		if reason, _ := h.w.Impaired(); reason != "" || h.logs.count("is not responding") != 0 {
+		if reason, _ := h.runner.Impaired(); reason != "" || h.logs.count("is not responding") != 0 {
 			t.Errorf("impaired: %q", reason)
 		}
 		h.startWith(hungListEngine{h.engine})
 		h.advance(10 * time.Second) // without a shutdown, the listing times out
-		if reason, _ := h.w.Impaired(); reason == "" {
+		if reason, _ := h.runner.Impaired(); reason == "" {
 			t.Error("a hung engine was not reported as an impairment")
 		}
 	})

@@ -58,48 +58,48 @@ func (cs *changedServices) nextScope() listingScope {
 }
 
 // listForPass returns all of this node's containers, and the services for which it has asked the engine.
-func (w *Worker) listForPass(ctx context.Context, busy map[rowKey]bool) ([]Container, listingScope, error) {
+func (r *Runner) listForPass(ctx context.Context, busy map[rowKey]bool) ([]Container, listingScope, error) {
 	for k, isBusy := range busy {
 		if isBusy { // its container may hold a port or a volume before an event says so
-			w.changed.add(k.service)
+			r.changed.add(k.service)
 		}
 	}
 
-	if w.reportsAddresses() || !time.Now().Before(w.lastListing.expires) {
-		w.changed.add(allServices)
+	if r.reportsAddresses() || !time.Now().Before(r.lastListing.expires) {
+		r.changed.add(allServices)
 	}
 
-	scope := w.changed.nextScope()
-	list, err := w.listScope(ctx, scope)
+	scope := r.changed.nextScope()
+	list, err := r.listScope(ctx, scope)
 	if err != nil {
-		w.changed.add(allServices)
+		r.changed.add(allServices)
 		return nil, nil, err
 	}
 
 	if scope == nil {
-		w.lastListing = fullListing{slices.Clone(list), time.Now().Add(w.cfg.Interval)}
+		r.lastListing = fullListing{slices.Clone(list), time.Now().Add(r.cfg.Interval)}
 	}
 
 	return list, scope, nil
 }
 
 // listScope lists the containers in scope, and adds the others from the last full listing.
-func (w *Worker) listScope(ctx context.Context, scope listingScope) ([]Container, error) {
+func (r *Runner) listScope(ctx context.Context, scope listingScope) ([]Container, error) {
 	if scope == nil {
-		return w.listContainers(ctx)
+		return r.listContainers(ctx)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 
-	list := slices.DeleteFunc(slices.Clone(w.lastListing.containers), func(c Container) bool {
+	list := slices.DeleteFunc(slices.Clone(r.lastListing.containers), func(c Container) bool {
 		return scope.includes(c.Labels[LabelService])
 	})
 
 	for _, service := range scope {
-		labels := w.nodeLabels()
+		labels := r.nodeLabels()
 		labels[LabelService] = service
-		found, err := w.engine.List(ctx, labels)
+		found, err := r.engine.List(ctx, labels)
 		if err != nil {
 			return nil, fmt.Errorf("list this node's containers: %w", err)
 		}

@@ -35,7 +35,7 @@ func (tn *testNode) placeNeighbors(count int) {
 
 // runFullPass leaves most of an interval until the next one.
 func (tn *testNode) runFullPass() {
-	tn.w.Wake()
+	tn.runner.Wake()
 	tn.advance(soon)
 }
 

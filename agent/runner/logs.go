@@ -14,13 +14,13 @@ import (
 var ErrNoContainer = errors.New("no such container on this node")
 
 // Logs copies the output of this node's newest container with the given number to out.
-func (w *Worker) Logs(ctx context.Context, service string, number int, o Output, out io.Writer) error {
+func (r *Runner) Logs(ctx context.Context, service string, number int, o Output, out io.Writer) error {
 	k := rowKey{service, number}
-	list, err := w.listContainers(ctx)
+	list, err := r.listContainers(ctx)
 	if err != nil {
 		return err
 	}
-	if found, err := w.copyFinishedOutput(k, o, out); found {
+	if found, err := r.copyFinishedOutput(k, o, out); found {
 		return err
 	}
 
@@ -32,11 +32,11 @@ func (w *Worker) Logs(ctx context.Context, service string, number int, o Output,
 		}
 	}
 	if newest == nil {
-		return fmt.Errorf("%w: %s on %s; see 'orchctl ps' for its node", ErrNoContainer, k, w.cfg.Node)
+		return fmt.Errorf("%w: %s on %s; see 'orchctl ps' for its node", ErrNoContainer, k, r.cfg.Node)
 	}
 
-	if err := w.engine.Logs(ctx, newest.ID, o, out); err != nil {
-		if found, err := w.copyFinishedOutput(k, o, out); found { // it has just been removed
+	if err := r.engine.Logs(ctx, newest.ID, o, out); err != nil {
+		if found, err := r.copyFinishedOutput(k, o, out); found { // it has just been removed
 			return err
 		}
 		return fmt.Errorf("logs of %s: %w", k, err)
@@ -46,21 +46,21 @@ func (w *Worker) Logs(ctx context.Context, service string, number int, o Output,
 }
 
 // Containers lists this node's containers, running or not.
-func (w *Worker) Containers(ctx context.Context) ([]Container, error) { return w.listContainers(ctx) }
+func (r *Runner) Containers(ctx context.Context) ([]Container, error) { return r.listContainers(ctx) }
 
 // DeleteSavedOutput deletes the crash logs and other saved output of a service, unless one has that name.
-func (w *Worker) DeleteSavedOutput(service string) {
-	if _, exists := w.views.View().Service(service); exists {
+func (r *Runner) DeleteSavedOutput(service string) {
+	if _, exists := r.views.View().Service(service); exists {
 		return
 	}
 	own := regexp.MustCompile(`^` + regexp.QuoteMeta(service) + `(-\d+\.(json|output)|\.before)$`)
-	entries, _ := os.ReadDir(w.cfg.CrashLogDir) // it exists only once something has been saved
+	entries, _ := os.ReadDir(r.cfg.CrashLogDir) // it exists only once something has been saved
 	for _, e := range entries {
 		if !own.MatchString(e.Name()) {
 			continue
 		}
-		if err := os.Remove(filepath.Join(w.cfg.CrashLogDir, e.Name())); err != nil {
-			w.log.Warn("failed to delete saved output", "service", service, "reason", err)
+		if err := os.Remove(filepath.Join(r.cfg.CrashLogDir, e.Name())); err != nil {
+			r.log.Warn("failed to delete saved output", "service", service, "reason", err)
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// metrics holds the worker's Prometheus collectors.
+// metrics holds the runner's Prometheus collectors.
 type metrics struct {
 	passes  prometheus.Counter
 	actions *prometheus.CounterVec
@@ -15,7 +15,7 @@ type metrics struct {
 	all     []prometheus.Collector
 }
 
-func newMetrics(w *Worker) *metrics {
+func newMetrics(r *Runner) *metrics {
 	name := func(n, help string) prometheus.Opts {
 		return prometheus.Opts{Namespace: "orch", Subsystem: "worker", Name: n, Help: help}
 	}
@@ -36,7 +36,7 @@ func newMetrics(w *Worker) *metrics {
 		gauge("containers", "Number of containers on this node at the last pass, including exited ones.",
 			func() float64 { return float64(m.present.Load()) }),
 		gauge("engine_up", "Whether the container engine is responding (1) or not (0).", func() float64 {
-			if reason, _ := w.Impaired(); reason != "" {
+			if reason, _ := r.Impaired(); reason != "" {
 				return 0
 			}
 			return 1
@@ -52,7 +52,7 @@ func (m *metrics) register(r prometheus.Registerer) error {
 	}
 	for _, c := range m.all {
 		if err := r.Register(c); err != nil {
-			return fmt.Errorf("register worker metrics: %w", err)
+			return fmt.Errorf("register runner metrics: %w", err)
 		}
 	}
 	return nil

@@ -23,7 +23,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 const clusterID = "c-1"
 
 // testNode is one node with a real store behind an in-process log, a fake engine, and at most one
-// running worker. It runs in a synctest bubble.
+// running runner. It runs in a synctest bubble.
 type testNode struct {
 	t        *testing.T
 	store    *fsm.Store
@@ -43,9 +43,9 @@ type testNode struct {
 	leaderless  bool     // there has been no leader for a while
 	movedAddrs  []string // addresses of containers that were restarted without a leader
 
-	edit func(*runner.Config)
-	w    *runner.Worker
-	stop func()
+	edit   func(*runner.Config)
+	runner *runner.Runner
+	stop   func()
 }
 
 var errNoLeader = errors.New("no leader")
@@ -95,7 +95,7 @@ func (tn *testNode) commit(c fsm.Command) any {
 	return result
 }
 
-// Propose implements worker.Proposer.
+// Propose implements runner.Proposer.
 func (tn *testNode) Propose(ctx context.Context, c fsm.Command) (any, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -146,7 +146,7 @@ func (tn *testNode) freezeView(on bool) {
 	}
 }
 
-// start starts a new worker. h.stop stops it.
+// start starts a new runner. h.stop stops it.
 func (tn *testNode) start() { tn.startWith(tn.engine) }
 
 func (tn *testNode) startWith(e runner.Engine) {
@@ -172,10 +172,10 @@ func (tn *testNode) startWith(e runner.Engine) {
 	if tn.edit != nil {
 		tn.edit(&cfg)
 	}
-	tn.w = runner.New(cfg, tn, tn, e)
+	tn.runner = runner.New(cfg, tn, tn, e)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
-	go func() { done <- tn.w.Run(ctx) }()
+	go func() { done <- tn.runner.Run(ctx) }()
 	tn.stop = func() {
 		cancel()
 		if err := <-done; err != nil {

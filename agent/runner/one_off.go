@@ -11,8 +11,8 @@ import (
 
 // RunOneOff runs a user's command in a new container that is configured like the given row of this
 // node. It passes the container's spec to run, which must return when the container exits.
-func (w *Worker) RunOneOff(ctx context.Context, row fsm.Container, command []string, run func(Spec) (int, error)) (int, error) {
-	sv, ok := w.views.View().Service(row.Service)
+func (r *Runner) RunOneOff(ctx context.Context, row fsm.Container, command []string, run func(Spec) (int, error)) (int, error) {
+	sv, ok := r.views.View().Service(row.Service)
 	if !ok {
 		return 0, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, row.Service)
 	}
@@ -22,8 +22,8 @@ func (w *Worker) RunOneOff(ctx context.Context, row fsm.Container, command []str
 		return 0, fmt.Errorf("%w: that revision of %s is no longer kept", fsm.ErrStale, row.Service)
 	}
 
-	if w.cfg.Image != nil { // an earlier revision's image is fetched only now; prepareSpecAs reports a failure
-		w.cfg.Image(ctx, revision)
+	if r.cfg.Image != nil { // an earlier revision's image is fetched only now; prepareSpecAs reports a failure
+		r.cfg.Image(ctx, revision)
 	}
 
 	row.Number = 0
@@ -33,33 +33,33 @@ func (w *Worker) RunOneOff(ctx context.Context, row fsm.Container, command []str
 	row.Generation = rand.Uint64() | 1<<63 // higher than any task's generation
 
 	id := strconv.FormatUint(row.Generation, 10)
-	defer w.trackOneOff(id, row.Service)()
+	defer r.trackOneOff(id, row.Service)()
 
-	spec, err := w.prepareSpecAs(ctx, row, revision, replica)
+	spec, err := r.prepareSpecAs(ctx, row, revision, replica)
 	if err != nil {
-		if failure := w.classifyStartError(ctx, row, err); !failure.retry {
+		if failure := r.classifyStartError(ctx, row, err); !failure.retry {
 			err = fmt.Errorf("%s", failure.reason)
 		}
 		return 0, err
 	}
 
-	setOneOffCommand(&spec, w.taskLabels(revision.Spec, id), command)
-	ended, err := w.admitStart(ctx, spec.Name, revision.Spec, replica)
+	setOneOffCommand(&spec, r.taskLabels(revision.Spec, id), command)
+	ended, err := r.admitStart(ctx, spec.Name, revision.Spec, replica)
 	if err != nil {
 		return 0, err
 	}
 	defer ended()
 
-	if err := w.views.View().CheckNoDataRollback(sv.Spec.Project); err != nil { // it may have begun while this waited
+	if err := r.views.View().CheckNoDataRollback(sv.Spec.Project); err != nil { // it may have begun while this waited
 		return 0, err
 	}
 
 	code, err := run(spec)
-	if lapsed := w.checkLeases(volumeKeys(revision.Spec, replica)); err == nil && lapsed != nil {
+	if lapsed := r.checkLeases(volumeKeys(revision.Spec, replica)); err == nil && lapsed != nil {
 		err = fmt.Errorf("the command may have been stopped before it finished: %w", lapsed)
 	}
 	if err == nil {
-		err = w.syncVolumes(revision.Spec, replica)
+		err = r.syncVolumes(revision.Spec, replica)
 	}
 
 	return code, err
@@ -67,14 +67,14 @@ func (w *Worker) RunOneOff(ctx context.Context, row fsm.Container, command []str
 
 // trackOneOff keeps reconciliation from removing the one-off container with this ID, and its files,
 // until done is called.
-func (w *Worker) trackOneOff(id, service string) (done func()) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.oneOffs[id] = service
+func (r *Runner) trackOneOff(id, service string) (done func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.oneOffs[id] = service
 	return func() {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		delete(w.oneOffs, id)
-		w.wake()
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		delete(r.oneOffs, id)
+		r.wake()
 	}
 }

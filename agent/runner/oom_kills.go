@@ -25,32 +25,32 @@ type oomSource struct{ service, added, revision, replica string }
 
 // countOOMKill counts an oom event. The count is approximate: with cgroup v1 Docker may report a kill
 // several times, and with v2 several kills once.
-func (w *Worker) countOOMKill(ctx context.Context, e Event) {
+func (r *Runner) countOOMKill(ctx context.Context, e Event) {
 	c := Container{ID: e.ID, Labels: e.Labels}
 	source := oomSource{e.Labels[LabelService], e.Labels[LabelServiceAdded], e.Labels[LabelRevision], ReplicaOf(c)}
-	seen := w.views.View().Applied // now, or the exit could be reported first
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if _, reporting := w.oomKills[source]; !reporting {
-		w.ops.Go(func() { w.reportOOMKills(ctx, source, rowKeyOf(c).number, seen) })
+	seen := r.views.View().Applied // now, or the exit could be reported first
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if _, reporting := r.oomKills[source]; !reporting {
+		r.ops.Go(func() { r.reportOOMKills(ctx, source, rowKeyOf(c).number, seen) })
 	}
-	w.oomKills[source]++
+	r.oomKills[source]++
 }
 
 // reportOOMKills records events until the kills have stopped. seen is the index at the first kill.
-func (w *Worker) reportOOMKills(ctx context.Context, source oomSource, number int, seen uint64) {
+func (r *Runner) reportOOMKills(ctx context.Context, source oomSource, number int, seen uint64) {
 	for wait := oomReportDelay; backoff.Sleep(ctx, wait); {
-		w.mu.Lock()
-		count := w.oomKills[source]
-		w.oomKills[source] = 0
+		r.mu.Lock()
+		count := r.oomKills[source]
+		r.oomKills[source] = 0
 		if count == 0 {
-			delete(w.oomKills, source)
-			w.mu.Unlock()
+			delete(r.oomKills, source)
+			r.mu.Unlock()
 			return
 		}
-		w.mu.Unlock()
+		r.mu.Unlock()
 
-		v := w.views.View()
+		v := r.views.View()
 		exitReported := slices.ContainsFunc(v.Events, func(e fsm.Event) bool {
 			sameRow := e.Service == source.service && e.Number == number
 			return e.Index > seen && sameRow && isOOMExit(e)
@@ -65,7 +65,7 @@ func (w *Worker) reportOOMKills(ctx context.Context, source oomSource, number in
 			continue
 		}
 
-		note := fsm.Note{What: fsm.EventOOMKilled, Service: source.service, Number: number, Node: w.cfg.Node,
+		note := fsm.Note{What: fsm.EventOOMKilled, Service: source.service, Number: number, Node: r.cfg.Node,
 			ID: fmt.Sprintf("oom-%x", rand.Uint64()), Code: fsm.CauseOutOfMemory}
 		note.Reason = fmt.Sprintf("%s: the kernel killed a process of %s/%s",
 			fsm.ReasonOutOfMemory, source.service, cmp.Or(source.replica, "(one-off)"))
@@ -75,7 +75,7 @@ func (w *Worker) reportOOMKills(ctx context.Context, source oomSource, number in
 			note.Reason += fmt.Sprintf(", about %d times", count)
 		}
 
-		for w.proposeNote(ctx, note) != nil && backoff.Sleep(ctx, maxRetryDelay) { // until there is a leader
+		for r.proposeNote(ctx, note) != nil && backoff.Sleep(ctx, maxRetryDelay) { // until there is a leader
 		}
 	}
 }
@@ -85,9 +85,9 @@ func isOOMExit(e fsm.Event) bool {
 	return e.Kind != fsm.EventOOMKilled && e.Cause().Code == fsm.CauseOutOfMemory
 }
 
-func (w *Worker) proposeNote(ctx context.Context, note fsm.Note) error {
+func (r *Runner) proposeNote(ctx context.Context, note fsm.Note) error {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
-	_, err := w.proposer.Propose(ctx, note)
+	_, err := r.proposer.Propose(ctx, note)
 	return err
 }

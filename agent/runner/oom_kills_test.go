@@ -162,7 +162,7 @@ func TestCrashLogKeepsALongLineWhole(t *testing.T) {
 		h.engine.crash(h.containerName(1), 1, "")
 		h.relaunch(1, "n1", 8000)
 		h.advance(soon)
-		if logs, err := h.w.CrashLogs("acts", 0, 0); err != nil || len(logs) != 1 || logs[0].Text != want {
+		if logs, err := h.runner.CrashLogs("acts", 0, 0); err != nil || len(logs) != 1 || logs[0].Text != want {
 			t.Errorf("crash logs = %.60v, %v; want the long line and the last", logs, err)
 		}
 	})

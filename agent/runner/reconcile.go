@@ -40,91 +40,91 @@ type passSnapshot struct {
 
 // pass lists the containers, compares them with the rows, and starts the necessary operations. It
 // returns the maximum time until the next pass, or an error if the engine is unavailable.
-func (w *Worker) pass(ctx context.Context) (time.Duration, error) {
+func (r *Runner) pass(ctx context.Context) (time.Duration, error) {
 	// An operation that started before the listing may make it stale. Such rows wait for the pass
 	// that follows the end of their operation.
-	busy, listed := w.busyRows(), time.Now()
-	list, scope, err := w.listForPass(ctx, busy)
+	busy, listed := r.busyRows(), time.Now()
+	list, scope, err := r.listForPass(ctx, busy)
 	if err != nil {
 		return 0, err
 	}
 
-	w.failingStops.forgetEnded(list)
+	r.failingStops.forgetEnded(list)
 
 	list, spares := withoutSpares(list)
 	list, pins := withoutPins(list)
-	w.sweepFiles(ctx, list, busy)
+	r.sweepFiles(ctx, list, busy)
 
-	stopping := w.stoppingTasks(list)
-	list = w.reconcileTasks(ctx, list)
-	w.markDying(list, time.Now())
-	w.markFrozen(list, listed)
-	w.markLeaseStops(list)
-	w.addHints(ctx, list)
+	stopping := r.stoppingTasks(list)
+	list = r.reconcileTasks(ctx, list)
+	r.markDying(list, time.Now())
+	r.markFrozen(list, listed)
+	r.markLeaseStops(list)
+	r.addHints(ctx, list)
 
-	if scope == nil && w.reportsAddresses() {
-		w.reportAddresses(list, busy)
+	if scope == nil && r.reportsAddresses() {
+		r.reportAddresses(list, busy)
 	}
 
-	snap := w.takeSnapshot(list)
+	snap := r.takeSnapshot(list)
 	snap.scope = scope
-	snap.stopping, snap.causes = stopping, w.witness.causes(list, snap.now)
-	w.metrics.recordPass(len(list))
+	snap.stopping, snap.causes = stopping, r.witness.causes(list, snap.now)
+	r.metrics.recordPass(len(list))
 
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	r.mu.Lock()
+	defer r.mu.Unlock()
 
-	snap.awaitsPin = w.reconcilePins(ctx, snap, pins)
+	snap.awaitsPin = r.reconcilePins(ctx, snap, pins)
 
-	wait := time.Until(w.lastListing.expires)
+	wait := time.Until(r.lastListing.expires)
 	settled := true
 	for _, k := range sortedKeys(snap.rows, snap.present) {
-		at, done := w.reconcileRow(ctx, k, snap, busy[k])
+		at, done := r.reconcileRow(ctx, k, snap, busy[k])
 		settled = settled && done
 		if !at.IsZero() {
 			wait = min(wait, max(at.Sub(snap.now), passGap))
 		}
 	}
 
-	w.reconcileSpares(ctx, snap, spares)
-	w.sweepImageVolumes(snap, busy)
+	r.reconcileSpares(ctx, snap, spares)
+	r.sweepImageVolumes(snap, busy)
 
-	w.pruneRowStates(func(k rowKey) bool {
+	r.pruneRowStates(func(k rowKey) bool {
 		_, wanted := snap.rows[k]
 		return wanted || len(snap.present[k]) > 0
 	})
 
-	if settled && !w.Ready() {
-		w.log.Info("initial reconciliation complete", "rows", len(snap.rows))
-		close(w.reconciled)
+	if settled && !r.Ready() {
+		r.log.Info("initial reconciliation complete", "rows", len(snap.rows))
+		close(r.reconciled)
 	}
 
 	return wait, nil
 }
 
 // isLeaderless reports whether there has been no leader for a while.
-func (w *Worker) isLeaderless() bool { return w.cfg.IsLeaderless != nil && w.cfg.IsLeaderless() }
+func (r *Runner) isLeaderless() bool { return r.cfg.IsLeaderless != nil && r.cfg.IsLeaderless() }
 
-func (w *Worker) busyRows() map[rowKey]bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (r *Runner) busyRows() map[rowKey]bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	busy := map[rowKey]bool{}
-	for k, state := range w.rowStates {
+	for k, state := range r.rowStates {
 		busy[k] = state.op != nil
 	}
-	for k := range w.activeTasks {
+	for k := range r.activeTasks {
 		busy[rowKey{k.service, 0}] = true
 	}
-	for _, service := range w.oneOffs {
+	for _, service := range r.oneOffs {
 		busy[rowKey{service, 0}] = true
 	}
 	return busy
 }
 
-func (w *Worker) listContainers(ctx context.Context) ([]Container, error) {
+func (r *Runner) listContainers(ctx context.Context) ([]Container, error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	list, err := w.engine.List(ctx, w.nodeLabels())
+	list, err := r.engine.List(ctx, r.nodeLabels())
 	if err != nil {
 		return nil, fmt.Errorf("list this node's containers: %w", err)
 	}
@@ -132,13 +132,13 @@ func (w *Worker) listContainers(ctx context.Context) ([]Container, error) {
 }
 
 // takeSnapshot reads the view after the listing, so that rows are never older than the containers.
-func (w *Worker) takeSnapshot(list []Container) passSnapshot {
-	snap := passSnapshot{view: w.views.View(), rows: map[rowKey]fsm.Container{}, present: groupByRow(list),
+func (r *Runner) takeSnapshot(list []Container) passSnapshot {
+	snap := passSnapshot{view: r.views.View(), rows: map[rowKey]fsm.Container{}, present: groupByRow(list),
 		neededPorts: map[int]bool{}, portHolders: map[int][]rowKey{}, now: time.Now()}
-	for _, r := range snap.view.RowsOn(w.cfg.Node) {
-		k := rowKey{r.Service, r.Number}
-		snap.rows[k] = r
-		snap.neededPorts[r.Port] = true
+	for _, row := range snap.view.RowsOn(r.cfg.Node) {
+		k := rowKey{row.Service, row.Number}
+		snap.rows[k] = row
+		snap.neededPorts[row.Port] = true
 	}
 
 	for _, c := range list {
@@ -191,8 +191,8 @@ func (s passSnapshot) isBlocked(k rowKey, row *fsm.Container) bool {
 
 // reconcileRow plans one row and starts the operation that it needs. It returns when to check the
 // row again, and whether the row is settled, so that it does not delay Ready.
-func (w *Worker) reconcileRow(ctx context.Context, k rowKey, snap passSnapshot, wasBusy bool) (at time.Time, settled bool) {
-	state, row := w.rowState(k), snap.row(k)
+func (r *Runner) reconcileRow(ctx context.Context, k rowKey, snap passSnapshot, wasBusy bool) (at time.Time, settled bool) {
+	state, row := r.rowState(k), snap.row(k)
 	if state.op != nil {
 		if state.op.superseded(row) {
 			state.op.cancel(errSuperseded)
@@ -201,26 +201,26 @@ func (w *Worker) reconcileRow(ctx context.Context, k rowKey, snap passSnapshot, 
 	}
 
 	if wasBusy {
-		w.wakeFor(k.service)
+		r.wakeFor(k.service)
 		return time.Time{}, false
 	}
 
 	state.syncWithRow(row)
-	w.trackOrphans(k, state, row, snap)
+	r.trackOrphans(k, state, row, snap)
 
-	unleased := w.lacksLease(row, snap.specOf(row))
+	unleased := r.lacksLease(row, snap.specOf(row))
 	a := planAction(planInput{
 		spec: snap.specOf(row), causes: snap.causes, level: snap.view.Level,
 		row: row, present: snap.present[k], state: *state, neededPorts: snap.neededPorts,
-		blocked: unleased || snap.isBlocked(k, row), firstPass: !w.Ready(), orphanDelay: w.cfg.StopOrphansAfter, now: snap.now,
-		leaderless: w.isLeaderless(), hostIP: w.registeredHostIP(snap.view),
+		blocked: unleased || snap.isBlocked(k, row), firstPass: !r.Ready(), orphanDelay: r.cfg.StopOrphansAfter, now: snap.now,
+		leaderless: r.isLeaderless(), hostIP: r.registeredHostIP(snap.view),
 	})
 	if a.verb == verbNone {
-		w.logAdopted(k, state, row, snap)
+		r.logAdopted(k, state, row, snap)
 		return a.recheckAt, true
 	}
 
-	if w.isHeldForShutdown(k, a, snap.view) {
+	if r.isHeldForShutdown(k, a, snap.view) {
 		return time.Time{}, true
 	}
 
@@ -232,16 +232,16 @@ func (w *Worker) reconcileRow(ctx context.Context, k rowKey, snap passSnapshot, 
 		return time.Time{}, true // the pin's creation triggers the next pass
 	}
 
-	exceedsStartLimit := a.run && w.starts >= maxStarts
-	if w.running >= maxOperations || exceedsStartLimit {
+	exceedsStartLimit := a.run && r.starts >= maxStarts
+	if r.running >= maxOperations || exceedsStartLimit {
 		return time.Time{}, !blocksReady(a.verb) // the end of an operation triggers the next pass
 	}
 	if !snap.scope.includes(k.service) { // an event may have been lost since its containers were listed
-		w.wake()
+		r.wake()
 		return time.Time{}, false
 	}
 
-	w.startOperation(ctx, k, state, row, snap, a)
+	r.startOperation(ctx, k, state, row, snap, a)
 	return a.recheckAt, !blocksReady(a.verb)
 }
 
@@ -250,37 +250,37 @@ func (w *Worker) reconcileRow(ctx context.Context, k rowKey, snap passSnapshot, 
 func blocksReady(v actionVerb) bool { return v == verbReap || v == verbReport }
 
 // logAdopted logs, once, a container that was already running at startup.
-func (w *Worker) logAdopted(k rowKey, state *rowState, row *fsm.Container, snap passSnapshot) {
-	if row == nil || w.Ready() || state.adopted || state.started {
+func (r *Runner) logAdopted(k rowKey, state *rowState, row *fsm.Container, snap passSnapshot) {
+	if row == nil || r.Ready() || state.adopted || state.started {
 		return
 	}
 	for _, c := range snap.present[k] {
 		if isAlive(c) {
 			state.adopted = true
-			w.log.Info("container adopted", "service", k.service, "number", k.number, "generation", row.Generation, "phase", row.Observed)
+			r.log.Info("container adopted", "service", k.service, "number", k.number, "generation", row.Generation, "phase", row.Observed)
 		}
 	}
 }
 
 // trackOrphans records since when a container has had no row, and logs each change.
-func (w *Worker) trackOrphans(k rowKey, state *rowState, row *fsm.Container, snap passSnapshot) {
+func (r *Runner) trackOrphans(k rowKey, state *rowState, row *fsm.Container, snap passSnapshot) {
 	orphans := row == nil && slices.ContainsFunc(snap.present[k], isAlive)
 	switch {
 	case orphans && state.orphanSince.IsZero():
 		state.orphanSince = snap.now
-		w.log.Info("container is no longer assigned to this node and will be stopped", "service", k.service,
+		r.log.Info("container is no longer assigned to this node and will be stopped", "service", k.service,
 			"number", k.number, "reason", snap.orphanReason(k))
 	case !orphans && !state.orphanSince.IsZero():
 		state.orphanSince = time.Time{}
 		if row != nil {
-			w.log.Info("container is assigned to this node again", "service", k.service, "number", k.number, "generation", row.Generation)
+			r.log.Info("container is assigned to this node again", "service", k.service, "number", k.number, "generation", row.Generation)
 		}
 	}
 }
 
 func (s passSnapshot) orphanReason(k rowKey) string {
-	if r, ok := s.view.Container(k.service, k.number); ok {
-		return fmt.Sprintf("generation %d is on %s", r.Generation, r.Node)
+	if row, ok := s.view.Container(k.service, k.number); ok {
+		return fmt.Sprintf("generation %d is on %s", row.Generation, row.Node)
 	}
 	return "it was removed from the cluster state"
 }

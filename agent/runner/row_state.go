@@ -13,7 +13,7 @@ import (
 // round trip.
 const reportResendDelay = time.Second
 
-// rowState is what the worker remembers about a row between passes. It is safe to lose, and is
+// rowState is what the runner remembers about a row between passes. It is safe to lose, and is
 // empty after a restart.
 type rowState struct {
 	version rowVersion
@@ -80,15 +80,15 @@ func (o *rowOperation) delaysReady(now time.Time) bool {
 }
 
 // pruneRowStates drops the state of rows that are neither live nor busy.
-func (w *Worker) pruneRowStates(live func(rowKey) bool) {
-	maps.DeleteFunc(w.rowStates, func(k rowKey, state *rowState) bool { return state.op == nil && !live(k) })
+func (r *Runner) pruneRowStates(live func(rowKey) bool) {
+	maps.DeleteFunc(r.rowStates, func(k rowKey, state *rowState) bool { return state.op == nil && !live(k) })
 }
 
-func (w *Worker) rowState(k rowKey) *rowState {
-	state := w.rowStates[k]
+func (r *Runner) rowState(k rowKey) *rowState {
+	state := r.rowStates[k]
 	if state == nil {
 		state = &rowState{}
-		w.rowStates[k] = state
+		r.rowStates[k] = state
 	}
 	return state
 }

@@ -16,7 +16,7 @@ import (
 	"orch/fsm/appspec"
 )
 
-// Defaults and limits of the worker's loop.
+// Defaults and limits of the runner's loop.
 const (
 	// DefaultInterval is the time between full passes, and so the longest delay that a lost event
 	// causes.
@@ -27,7 +27,7 @@ const (
 	// passGap is the minimum time between passes, so that a storm of events causes at most a
 	// hundred listings per second.
 	passGap = 10 * time.Millisecond
-	// joinPollInterval is how often the worker checks at startup whether the node has joined a
+	// joinPollInterval is how often the runner checks at startup whether the node has joined a
 	// cluster.
 	joinPollInterval = 100 * time.Millisecond
 	// minRetryDelay and maxRetryDelay bound the backoff when the engine or the leader does not
@@ -36,7 +36,7 @@ const (
 	maxRetryDelay = 2 * time.Second
 )
 
-// Config configures a Worker.
+// Config configures a Runner.
 type Config struct {
 	Node   string // ID of this node, as in the rows
 	HostIP string // address that containers are published on
@@ -70,7 +70,7 @@ type Config struct {
 	// ClusterID returns "" until this node has joined a cluster.
 	ClusterID func() string
 	// CaughtUp returns once the view includes everything that was committed before the call. The
-	// worker changes nothing until then.
+	// runner changes nothing until then.
 	CaughtUp func(context.Context) error
 	// Unseal decrypts the secrets of a spec. It may be nil if no spec has secrets.
 	Unseal func(appspec.Spec) (appspec.Spec, error)
@@ -78,12 +78,12 @@ type Config struct {
 	// pulled. reason is set if the image cannot be obtained. If Image is nil, the row's image is
 	// used as is.
 	Image func(ctx context.Context, r fsm.Revision) (id, reason string, err error)
-	// IsLeaderless reports whether there has been no leader for a while. The worker then restarts exited
+	// IsLeaderless reports whether there has been no leader for a while. The runner then restarts exited
 	// containers itself, on the same port, and calls AddrChanged with their new address. Both may be nil.
 	IsLeaderless func() bool
 	AddrChanged  func(row fsm.Container, addr string)
 	// RoutedView returns the state by which this node routes requests. It may be nil, and otherwise
-	// needs AddrChanged: while the worker cannot correct that state, it calls that repeatedly, with "" for
+	// needs AddrChanged: while the runner cannot correct that state, it calls that repeatedly, with "" for
 	// a stopped container.
 	RoutedView func() *fsm.State
 	// CreateSpare creates a container with the given name for a later Run of s. It is nil for engines
@@ -116,8 +116,8 @@ type Proposer interface {
 	Propose(ctx context.Context, c fsm.Command) (any, error)
 }
 
-// Worker reconciles this node's containers with its rows.
-type Worker struct {
+// Runner reconciles this node's containers with its rows.
+type Runner struct {
 	cfg      Config
 	views    Views
 	proposer Proposer
@@ -152,8 +152,8 @@ type Worker struct {
 	shuttingDown bool // StopWorkers has been called
 }
 
-// New returns a worker that does nothing until Run.
-func New(cfg Config, views Views, propose Proposer, engine Engine) *Worker {
+// New returns a runner that does nothing until Run.
+func New(cfg Config, views Views, propose Proposer, engine Engine) *Runner {
 	if cfg.Interval <= 0 {
 		cfg.Interval = DefaultInterval
 	}
@@ -161,45 +161,45 @@ func New(cfg Config, views Views, propose Proposer, engine Engine) *Worker {
 		cfg.StopOrphansAfter = DefaultStopOrphansAfter
 	}
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	w := &Worker{
+	r := &Runner{
 		cfg: cfg, views: views, proposer: propose, engine: engine,
 		log:    cfg.Logger.With("node", cfg.Node),
 		wakeup: make(chan struct{}, 1), reconciled: make(chan struct{}),
 		rowStates: map[rowKey]*rowState{}, activeTasks: map[taskKey]bool{}, oneOffs: map[string]string{}, exits: map[string]exitEvent{},
 	}
-	w.pins = newPinTracker()
-	w.spares.due, w.oomKills = map[string]spareDue{}, map[oomSource]int{}
-	w.metrics = newMetrics(w)
-	return w
+	r.pins = newPinTracker()
+	r.spares.due, r.oomKills = map[string]spareDue{}, map[oomSource]int{}
+	r.metrics = newMetrics(r)
+	return r
 }
 
 // Run reconciles until ctx is done, and returns nil once all its goroutines have exited. Containers
 // keep running. Run may be called only once.
-func (w *Worker) Run(ctx context.Context) error {
-	if err := w.metrics.register(w.cfg.Registry); err != nil {
+func (r *Runner) Run(ctx context.Context) error {
+	if err := r.metrics.register(r.cfg.Registry); err != nil {
 		return err
 	}
-	defer w.metrics.unregister(w.cfg.Registry)
+	defer r.metrics.unregister(r.cfg.Registry)
 	ctx, cancel := context.WithCancel(ctx)
-	changes, unsubscribe := w.views.Subscribe()
+	changes, unsubscribe := r.views.Subscribe()
 	defer unsubscribe()
-	if !w.waitForCluster(ctx) {
+	if !r.waitForCluster(ctx) {
 		cancel()
 		return nil
 	}
-	w.witness.begin(time.Now(), bootTime())
-	w.ops.Go(func() { w.watchEvents(ctx) })
-	w.loop(ctx, changes)
+	r.witness.begin(time.Now(), bootTime())
+	r.ops.Go(func() { r.watchEvents(ctx) })
+	r.loop(ctx, changes)
 	cancel()
-	w.ops.Wait()
+	r.ops.Wait()
 	return nil
 }
 
 // Ready reports whether this process has adopted the existing containers, and has stopped those without
 // a row or is waiting out their grace period.
-func (w *Worker) Ready() bool {
+func (r *Runner) Ready() bool {
 	select {
-	case <-w.reconciled:
+	case <-r.reconciled:
 		return true
 	default:
 		return false
@@ -207,12 +207,12 @@ func (w *Worker) Ready() bool {
 }
 
 // Reconciled returns a channel that is closed when Ready becomes true.
-func (w *Worker) Reconciled() <-chan struct{} { return w.reconciled }
+func (r *Runner) Reconciled() <-chan struct{} { return r.reconciled }
 
 // waitForCluster waits until this node is in a cluster and has its latest state. It returns false
 // if ctx is done first.
-func (w *Worker) waitForCluster(ctx context.Context) bool {
-	for w.cfg.ClusterID() == "" {
+func (r *Runner) waitForCluster(ctx context.Context) bool {
+	for r.cfg.ClusterID() == "" {
 		if !backoff.Sleep(ctx, joinPollInterval) {
 			return false
 		}
@@ -220,18 +220,18 @@ func (w *Worker) waitForCluster(ctx context.Context) bool {
 
 	watchCtx, stopWatching := context.WithCancel(ctx)
 	var watching sync.WaitGroup
-	watching.Go(func() { w.watchAddresses(watchCtx) })
+	watching.Go(func() { r.watchAddresses(watchCtx) })
 	defer watching.Wait()
 	defer stopWatching()
 
 	for n := 1; ; n++ {
-		err := w.cfg.CaughtUp(ctx)
+		err := r.cfg.CaughtUp(ctx)
 		if err == nil {
 			return true
 		}
 
 		if n == 1 && ctx.Err() == nil {
-			w.log.Warn("waiting for the latest cluster state before changing containers", "reason", err)
+			r.log.Warn("waiting for the latest cluster state before changing containers", "reason", err)
 		}
 		if !backoff.Sleep(ctx, retryDelay(n)) {
 			return false
@@ -239,7 +239,7 @@ func (w *Worker) waitForCluster(ctx context.Context) bool {
 	}
 }
 
-func (w *Worker) loop(ctx context.Context, changes <-chan struct{}) {
+func (r *Runner) loop(ctx context.Context, changes <-chan struct{}) {
 	failures := 0
 	var last time.Time
 	for ctx.Err() == nil {
@@ -247,11 +247,11 @@ func (w *Worker) loop(ctx context.Context, changes <-chan struct{}) {
 			backoff.Sleep(ctx, gap)
 		}
 
-		wait, err := w.pass(ctx)
-		w.engineHealth.update(ctx, w.log, err)
+		wait, err := r.pass(ctx)
+		r.engineHealth.update(ctx, r.log, err)
 		if err != nil {
 			failures++
-			w.reportEngineDown(ctx)
+			r.reportEngineDown(ctx)
 			backoff.Sleep(ctx, retryDelay(failures))
 			continue
 		}
@@ -261,7 +261,7 @@ func (w *Worker) loop(ctx context.Context, changes <-chan struct{}) {
 		select {
 		case <-ctx.Done():
 		case <-changes:
-		case <-w.wakeup:
+		case <-r.wakeup:
 		case <-timer.C:
 		}
 
@@ -271,30 +271,30 @@ func (w *Worker) loop(ctx context.Context, changes <-chan struct{}) {
 
 // watchEvents triggers a pass for each engine event. When the stream ends, it reopens it and
 // triggers a pass to catch any lost events.
-func (w *Worker) watchEvents(ctx context.Context) {
+func (r *Runner) watchEvents(ctx context.Context) {
 	for n := 1; ctx.Err() == nil; n++ {
-		for e := range w.engine.Events(ctx, w.nodeLabels()) {
+		for e := range r.engine.Events(ctx, r.nodeLabels()) {
 			n = 1
-			w.recordEvent(e)
-			w.gate.recordEvent(e)
+			r.recordEvent(e)
+			r.gate.recordEvent(e)
 			if e.Kind == "oom" {
-				w.countOOMKill(ctx, e)
+				r.countOOMKill(ctx, e)
 			}
-			w.wakeFor(e.Labels[LabelService])
+			r.wakeFor(e.Labels[LabelService])
 		}
 		backoff.Sleep(ctx, retryDelay(n))
-		w.wake()
+		r.wake()
 	}
 }
 
 // wake starts a full pass early.
-func (w *Worker) wake() { w.wakeFor(allServices) }
+func (r *Runner) wake() { r.wakeFor(allServices) }
 
 // wakeFor starts a pass early, which lists at least the containers of a service.
-func (w *Worker) wakeFor(service string) {
-	w.changed.add(service)
+func (r *Runner) wakeFor(service string) {
+	r.changed.add(service)
 	select {
-	case w.wakeup <- struct{}{}:
+	case r.wakeup <- struct{}{}:
 	default:
 	}
 }
@@ -335,11 +335,11 @@ func (h *engineHealth) update(ctx context.Context, log *slog.Logger, err error) 
 
 // Impaired returns why this node cannot manage its containers, and since when. The reason is empty
 // if it can.
-func (w *Worker) Impaired() (reason string, since time.Time) {
-	w.engineHealth.mu.Lock()
-	defer w.engineHealth.mu.Unlock()
-	if w.engineHealth.reason == "" {
+func (r *Runner) Impaired() (reason string, since time.Time) {
+	r.engineHealth.mu.Lock()
+	defer r.engineHealth.mu.Unlock()
+	if r.engineHealth.reason == "" {
 		return "", time.Time{}
 	}
-	return w.engineHealth.reason, w.engineHealth.since
+	return r.engineHealth.reason, r.engineHealth.since
 }

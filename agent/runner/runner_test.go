@@ -22,7 +22,7 @@ func TestWorkerStartsOnlyItsOwnRows(t *testing.T) {
 		if r := h.row(1); r.LocalAddr == "" {
 			t.Error("the bridge address was not reported")
 		}
-		if !h.w.Ready() {
+		if !h.runner.Ready() {
 			t.Error("not ready after the first pass")
 		}
 		h.place(3, "n1", 8002) // the change notification alone must trigger the start
@@ -340,7 +340,7 @@ func TestStopOfPausedAndExitedContainers(t *testing.T) {
 		if !h.rowRemoved(1) || !h.rowRemoved(2) || !h.rowRemoved(3) {
 			t.Errorf("rows left: %v", h.store.View().Containers)
 		}
-		if n := h.w.RowStateCount(); n != 0 {
+		if n := h.runner.RowStateCount(); n != 0 {
 			t.Errorf("state is kept for %d rows, want none", n)
 		}
 	})

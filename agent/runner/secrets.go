@@ -6,11 +6,11 @@ import (
 )
 
 // unsealCommand returns a command of the sealed spec s with its secrets filled in.
-func (w *Worker) unsealCommand(s appspec.Spec, command []string) ([]string, error) {
+func (r *Runner) unsealCommand(s appspec.Spec, command []string) ([]string, error) {
 	if len(s.SecretArgs) == 0 {
 		return command, nil
 	}
-	s, err := w.cfg.Unseal(s)
+	s, err := r.cfg.Unseal(s)
 	if err != nil {
 		return nil, err
 	}
@@ -19,10 +19,10 @@ func (w *Worker) unsealCommand(s appspec.Spec, command []string) ([]string, erro
 
 // redactSecrets hides the secrets of a service in a text from the engine or a container, before it is
 // logged or becomes a reason in the state.
-func (w *Worker) redactSecrets(service, text string) string {
+func (r *Runner) redactSecrets(service, text string) string {
 	if text == "" || text == fsm.ReasonOutOfMemory { // our own words, whatever values are sealed
 		return text
 	}
-	sv, _ := w.views.View().Service(service)
-	return sv.RedactSecrets(text, w.cfg.Unseal)
+	sv, _ := r.views.View().Service(service)
+	return sv.RedactSecrets(text, r.cfg.Unseal)
 }

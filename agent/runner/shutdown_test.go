@@ -67,13 +67,13 @@ func (h *shutdownNode) jobRow(number int) fsm.Container {
 // stopWorkers returns how long StopWorkers took, in virtual time.
 func (h *shutdownNode) stopWorkers() time.Duration {
 	began := time.Now()
-	h.w.StopWorkers(h.t.Context())
+	h.runner.StopWorkers(h.t.Context())
 	return time.Since(began).Round(time.Minute)
 }
 
 func TestShutdownStopsOnlyWorkersAndAllAtOnce(t *testing.T) {
 	withShutdownNode(t, func(h *shutdownNode) {
-		if limit := h.w.WorkerStopLimit(); limit != 0 {
+		if limit := h.runner.WorkerStopLimit(); limit != 0 {
 			t.Errorf("limit without workers = %s, want 0", limit)
 		}
 

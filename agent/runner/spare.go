@@ -28,7 +28,7 @@ const (
 	spareTimeout = 3 * time.Second
 )
 
-// spareTracker is the worker's state for spares. Except for busy, only passes use it.
+// spareTracker is the runner's state for spares. Except for busy, only passes use it.
 type spareTracker struct {
 	busy atomic.Bool // a spare is being created or removed
 	due  map[string]spareDue
@@ -56,9 +56,9 @@ func withoutSpares(list []Container) (others, spares []Container) {
 }
 
 // reconcileSpares removes one unneeded spare, or creates one if no other operation is in progress.
-// The caller holds w.mu.
-func (w *Worker) reconcileSpares(ctx context.Context, snap passSnapshot, existing []Container) {
-	if w.cfg.CreateSpare == nil || w.spares.busy.Load() {
+// The caller holds r.mu.
+func (r *Runner) reconcileSpares(ctx context.Context, snap passSnapshot, existing []Container) {
+	if r.cfg.CreateSpare == nil || r.spares.busy.Load() {
 		return
 	}
 
@@ -68,28 +68,28 @@ func (w *Worker) reconcileSpares(ctx context.Context, snap passSnapshot, existin
 			row.Generation++
 		}
 		if row.Desired == fsm.Running && !snap.specOf(&row).RunOnce {
-			wanted[Name(w.cfg.ClusterID(), row)+spareSuffix] = row
+			wanted[Name(r.cfg.ClusterID(), row)+spareSuffix] = row
 		}
 	}
 
-	if service, name := w.spares.findUnneeded(wanted, existing); name != "" {
-		delete(w.spares.due, name)
+	if service, name := r.spares.findUnneeded(wanted, existing); name != "" {
+		delete(r.spares.due, name)
 		// Remove it by name, because its ID may belong to a row's container by now.
-		w.runSpareOp(service, name, func() error { return w.kill(ctx, Container{ID: name, Name: name}) })
+		r.runSpareOp(service, name, func() error { return r.kill(ctx, Container{ID: name, Name: name}) })
 		return
 	}
 
 	for name, row := range wanted {
-		due, known := w.spares.due[name]
+		due, known := r.spares.due[name]
 		switch {
 		case !row.Status:
 		case !known:
-			w.spares.due[name] = spareDue{service: row.Service, at: snap.now.Add(spareAfter)}
-		case w.running > 0 || snap.now.Before(due.at):
+			r.spares.due[name] = spareDue{service: row.Service, at: snap.now.Add(spareAfter)}
+		case r.running > 0 || snap.now.Before(due.at):
 		case !due.tried || !slices.ContainsFunc(existing, func(c Container) bool { return c.Name == name }):
-			w.spares.due[name] = spareDue{row.Service, snap.now.Add(spareRetry), true}
+			r.spares.due[name] = spareDue{row.Service, snap.now.Add(spareRetry), true}
 			sv, _ := snap.view.Service(row.Service)
-			w.runSpareOp(row.Service, name, func() error { return w.createSpare(ctx, name, row, sv.RevisionOf(row)) })
+			r.runSpareOp(row.Service, name, func() error { return r.createSpare(ctx, name, row, sv.RevisionOf(row)) })
 			return
 		}
 	}
@@ -113,28 +113,28 @@ func (s *spareTracker) findUnneeded(wanted map[string]fsm.Container, existing []
 	return "", ""
 }
 
-func (w *Worker) runSpareOp(service, name string, do func() error) {
-	w.spares.busy.Store(true)
-	w.ops.Go(func() {
+func (r *Runner) runSpareOp(service, name string, do func() error) {
+	r.spares.busy.Store(true)
+	r.ops.Go(func() {
 		err := do()
-		w.spares.busy.Store(false)
+		r.spares.busy.Store(false)
 		if err != nil {
-			w.log.Debug("failed to create or remove spare container", "container", name, "reason", err)
+			r.log.Debug("failed to create or remove spare container", "container", name, "reason", err)
 			return
 		}
-		w.wakeFor(service)
+		r.wakeFor(service)
 	})
 }
 
-func (w *Worker) createSpare(ctx context.Context, name string, next fsm.Container, revision fsm.Revision) error {
+func (r *Runner) createSpare(ctx context.Context, name string, next fsm.Container, revision fsm.Revision) error {
 	if len(revision.Spec.Files)+len(revision.Spec.Bundles) > 0 { // files may be secrets, and are on disk only for running containers
 		return nil
 	}
-	spec, err := w.prepareSpec(ctx, next, revision)
+	spec, err := r.prepareSpec(ctx, next, revision)
 	if err != nil || spec.ImageID == "" { // without an ID, the tag may refer to another image later
 		return err
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), spareTimeout)
 	defer cancel()
-	return w.cfg.CreateSpare(ctx, name, spec)
+	return r.cfg.CreateSpare(ctx, name, spec)
 }

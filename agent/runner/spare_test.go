@@ -11,7 +11,7 @@ import (
 	"orch/fsm"
 )
 
-// enableSpares makes the next worker create spares, and returns a channel with their specs.
+// enableSpares makes the next runner create spares, and returns a channel with their specs.
 func enableSpares(h *testNode) chan runner.Spec {
 	specs := make(chan runner.Spec, 10)
 	h.edit = func(c *runner.Config) {
@@ -66,7 +66,7 @@ func TestSpareMatchesSpecOfRestart(t *testing.T) {
 		var existing string
 		name, specs := startWithSpare(h, recordingEngine{h.engine, func(s runner.Spec, names []string) { ran, existing = s, strings.Join(names, " ") }})
 		var logs strings.Builder
-		if err := h.w.Logs(h.t.Context(), "acts", 1, runner.Output{}, &logs); err != nil || strings.Contains(logs.String(), "planted") {
+		if err := h.runner.Logs(h.t.Context(), "acts", 1, runner.Output{}, &logs); err != nil || strings.Contains(logs.String(), "planted") {
 			h.t.Errorf("the logs are those of the spare: %q, %v", logs.String(), err)
 		}
 		h.engine.crash(h.containerName(1), 1, "")

@@ -30,13 +30,13 @@ const (
 
 // containerSpec returns the engine spec for a row. s is the spec of its build, with secrets
 // decrypted. replica is the container number whose volumes it mounts.
-func (w *Worker) containerSpec(row fsm.Container, s appspec.Spec, replica int) (Spec, error) {
+func (r *Runner) containerSpec(row fsm.Container, s appspec.Spec, replica int) (Spec, error) {
 	env := s.Environment()
 	out := Spec{
-		Name: Name(w.cfg.ClusterID(), row), Image: row.Image, ImageID: row.ImageID, Labels: maps.Clone(s.Labels),
-		Env: containerEnv(row, env, w.cfg.Proxy), Entrypoint: s.ExpandSecrets(s.Entrypoint), Command: s.ExpandSecrets(s.Command), User: s.User,
+		Name: Name(r.cfg.ClusterID(), row), Image: row.Image, ImageID: row.ImageID, Labels: maps.Clone(s.Labels),
+		Env: containerEnv(row, env, r.cfg.Proxy), Entrypoint: s.ExpandSecrets(s.Entrypoint), Command: s.ExpandSecrets(s.Command), User: s.User,
 		WorkingDir: s.WorkingDir, StopSignal: s.StopSignal, Tmpfs: s.Tmpfs, Writable: s.Writable(), Capabilities: s.EffectiveCapabilities(),
-		HostIP: w.cfg.HostIP, HostPort: row.Port, ContainerPort: s.ContainerPort,
+		HostIP: r.cfg.HostIP, HostPort: row.Port, ContainerPort: s.ContainerPort,
 		MemoryBytes: max(0, s.Resources.MemoryMiB) << 20, NanoCPUs: int64(max(0, s.Resources.CPUs) * 1e9), PidsLimit: s.Resources.Pids,
 		LogMaxSize: logMaxSize, LogMaxFiles: logMaxFiles,
 		Hostname: s.HostnameOf(row.Number), Init: s.HasInit(), InitOptional: s.HasInit() && s.Init == nil,
@@ -45,7 +45,7 @@ func (w *Worker) containerSpec(row fsm.Container, s appspec.Spec, replica int) (
 		TTY: s.TTY, StdinOpen: s.StdinOpen, Groups: s.GroupAdd, Sysctls: s.Sysctls,
 	}
 
-	v := w.views.View()
+	v := r.views.View()
 	sv, _ := v.Service(row.Service) // s may be from before a project adopted the service
 	project, _ := v.Project(cmp.Or(sv.Spec.Project, s.Project))
 	setPriority(&out, project)
@@ -56,10 +56,10 @@ func (w *Worker) containerSpec(row fsm.Container, s appspec.Spec, replica int) (
 		out.Hostname = s.HostnameOf(0)
 	}
 
-	if w.cfg.DNSConfigFor != nil {
-		out.DNS, out.Search, out.Hosts = w.cfg.DNSConfigFor(s)
-	} else if w.cfg.DNSConfig != nil {
-		out.DNS, out.Search, out.Hosts = w.cfg.DNSConfig()
+	if r.cfg.DNSConfigFor != nil {
+		out.DNS, out.Search, out.Hosts = r.cfg.DNSConfigFor(s)
+	} else if r.cfg.DNSConfig != nil {
+		out.DNS, out.Search, out.Hosts = r.cfg.DNSConfig()
 	}
 
 	if s.HasScope(appspec.ScopeReplica) {
@@ -72,7 +72,7 @@ func (w *Worker) containerSpec(row fsm.Container, s appspec.Spec, replica int) (
 	if out.Labels == nil {
 		out.Labels = map[string]string{}
 	}
-	maps.Copy(out.Labels, w.rowLabels(row)) // these identify the container, so they override the user's
+	maps.Copy(out.Labels, r.rowLabels(row)) // these identify the container, so they override the user's
 
 	for _, v := range s.Volumes {
 		// Specs are validated before they are proposed. Check again anyway, because a name that
@@ -80,12 +80,12 @@ func (w *Worker) containerSpec(row fsm.Container, s appspec.Spec, replica int) (
 		if v.Name == "" || v.Name == "." || v.Name == ".." || strings.ContainsAny(v.Name, `/\`) {
 			return Spec{}, fmt.Errorf("invalid volume name %q: use a name without slashes in the spec", v.Name)
 		}
-		out.Mounts = append(out.Mounts, Mount{Source: filepath.Join(w.cfg.VolumeDir, v.Key(replica)), Target: v.Target,
+		out.Mounts = append(out.Mounts, Mount{Source: filepath.Join(r.cfg.VolumeDir, v.Key(replica)), Target: v.Target,
 			ReadOnly: v.ReadOnly, Volume: v.ReadOnly, NoCopy: v.NoCopy})
 	}
 
 	for _, m := range s.Mounts {
-		if !slices.Contains(w.cfg.AllowedMounts, m.Source) {
+		if !slices.Contains(r.cfg.AllowedMounts, m.Source) {
 			return Spec{}, mountNotAllowedError(m.Source)
 		}
 		out.Mounts = append(out.Mounts, Mount{Source: m.Source, Target: m.Target, MustExist: true,
@@ -107,12 +107,12 @@ func setPriority(out *Spec, project fsm.Project) {
 }
 
 // setVolumeHistory tells a container what has become of its replica's data.
-func (w *Worker) setVolumeHistory(out *Spec, s appspec.Spec, replica int) {
+func (r *Runner) setVolumeHistory(out *Spec, s appspec.Spec, replica int) {
 	const prefix = "ORCH_VOLUME_HISTORY="
-	if w.cfg.HasData == nil {
+	if r.cfg.HasData == nil {
 		return
 	}
-	if history := w.views.View().VolumeHistory(s, replica, w.cfg.HasData); history != "" {
+	if history := r.views.View().VolumeHistory(s, replica, r.cfg.HasData); history != "" {
 		out.Env = append(slices.DeleteFunc(out.Env, func(v string) bool { return strings.HasPrefix(v, prefix) }), prefix+history)
 	}
 }

@@ -13,19 +13,19 @@ import (
 
 // startContainer starts a row's container and returns the state to report. An error means that the
 // engine did not respond, so the row's state is unknown.
-func (w *Worker) startContainer(ctx context.Context, state *rowState, row fsm.Container, revision fsm.Revision,
+func (r *Runner) startContainer(ctx context.Context, state *rowState, row fsm.Container, revision fsm.Revision,
 	waitForSlot func() error, whenPortFree bool) (*fsm.Observe, error) {
 	observed := &fsm.Observe{Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation,
 		Created: row.Created, Phase: row.Observed}
-	spec, err := w.prepareSpec(ctx, row, revision)
+	spec, err := r.prepareSpec(ctx, row, revision)
 	var c Container
 	var started func()
 	if err == nil {
-		started, err = w.admitStart(ctx, spec.Name, revision.Spec, row.Number)
+		started, err = r.admitStart(ctx, spec.Name, revision.Spec, row.Number)
 	}
 	if err == nil {
 		spec.WaitForSlot, spec.StartWhenPortFree = waitForSlot, whenPortFree
-		c, err = w.runContainer(ctx, row, spec)
+		c, err = r.runContainer(ctx, row, spec)
 		started()
 	}
 
@@ -34,10 +34,10 @@ func (w *Worker) startContainer(ctx context.Context, state *rowState, row fsm.Co
 	}
 	if err == nil {
 		state.started, state.portTakenReason = true, ""
-		w.log.Info("container started", "service", row.Service, "number", row.Number, "generation", row.Generation, "port", row.Port)
+		r.log.Info("container started", "service", row.Service, "number", row.Number, "generation", row.Generation, "port", row.Port)
 		observed.Phase, observed.LocalAddr = fsm.Running, c.Addr
 
-		if w.views.View().AtLevel() >= 4 {
+		if r.views.View().AtLevel() >= 4 {
 			observed.ImageID, observed.Fingerprint = c.ImageID, c.Fingerprint
 		}
 		if c.Exposes != "" {
@@ -45,13 +45,13 @@ func (w *Worker) startContainer(ctx context.Context, state *rowState, row fsm.Co
 		}
 		if !isAlive(c) {
 			observed.Phase, observed.LocalAddr = fsm.Stopped, ""
-			observed.Reason, observed.Code = exitReason(w.witness.withKillHint(c)), causeOfExit(c)
+			observed.Reason, observed.Code = exitReason(r.witness.withKillHint(c)), causeOfExit(c)
 		}
 
 		return observed, nil
 	}
 
-	failure := w.classifyStartError(ctx, row, err)
+	failure := r.classifyStartError(ctx, row, err)
 	switch {
 	case failure.retry:
 		return nil, err
@@ -65,52 +65,52 @@ func (w *Worker) startContainer(ctx context.Context, state *rowState, row fsm.Co
 			return observed, nil
 		}
 	default:
-		state.exitReason = truncateReason(w.views.View().Level, failure.reason)
+		state.exitReason = truncateReason(r.views.View().Level, failure.reason)
 		state.exitReasonCode = fsm.CauseCannotRun
 		observed.Phase = fsm.Stopped
 		observed.Reason = state.exitReason
 		observed.Code = state.exitReasonCode
 	}
 
-	w.log.Warn("failed to start container", "service", row.Service, "number", row.Number, "generation", row.Generation,
+	r.log.Warn("failed to start container", "service", row.Service, "number", row.Number, "generation", row.Generation,
 		"reason", observed.Reason)
 	return observed, nil
 }
 
 // prepareSpec builds the engine spec and prepares the image, volumes and files for it.
-func (w *Worker) prepareSpec(ctx context.Context, row fsm.Container, revision fsm.Revision) (Spec, error) {
-	return w.prepareSpecAs(ctx, row, revision, row.Number)
+func (r *Runner) prepareSpec(ctx context.Context, row fsm.Container, revision fsm.Revision) (Spec, error) {
+	return r.prepareSpecAs(ctx, row, revision, row.Number)
 }
 
 // prepareSpecAs is prepareSpec for a container that mounts the volumes of another replica.
-func (w *Worker) prepareSpecAs(ctx context.Context, row fsm.Container, revision fsm.Revision, replica int) (spec Spec, err error) {
+func (r *Runner) prepareSpecAs(ctx context.Context, row fsm.Container, revision fsm.Revision, replica int) (spec Spec, err error) {
 	if revision.Spec.HasSecrets() {
-		if revision.Spec, err = w.cfg.Unseal(revision.Spec); err != nil {
+		if revision.Spec, err = r.cfg.Unseal(revision.Spec); err != nil {
 			return spec, err
 		}
 	}
-	if spec, err = w.containerSpec(row, revision.Spec, replica); err != nil {
+	if spec, err = r.containerSpec(row, revision.Spec, replica); err != nil {
 		return spec, err
 	}
 
-	spec.InfoLabels = infoLabels(w.views.View(), row.Service, revision)
-	if err := w.resolveImage(ctx, &spec, revision); err != nil {
+	spec.InfoLabels = infoLabels(r.views.View(), row.Service, revision)
+	if err := r.resolveImage(ctx, &spec, revision); err != nil {
 		return spec, err
 	}
 
-	if w.cfg.PrepareVolumes != nil && len(revision.Spec.Volumes) > 0 {
-		if err := w.cfg.PrepareVolumes(revision.Spec, replica); err != nil {
+	if r.cfg.PrepareVolumes != nil && len(revision.Spec.Volumes) > 0 {
+		if err := r.cfg.PrepareVolumes(revision.Spec, replica); err != nil {
 			return spec, err
 		}
 	}
 
-	w.setVolumeHistory(&spec, revision.Spec, replica)
-	if err := w.writeFiles(&spec, revision.Spec.Files); err != nil {
+	r.setVolumeHistory(&spec, revision.Spec, replica)
+	if err := r.writeFiles(&spec, revision.Spec.Files); err != nil {
 		return spec, err
 	}
 
-	if err = w.copyBundles(ctx, &spec, revision.Spec.Bundles); err == nil && w.cfg.JoinNetwork != nil {
-		err = w.cfg.JoinNetwork(ctx, row.Service, &spec)
+	if err = r.copyBundles(ctx, &spec, revision.Spec.Bundles); err == nil && r.cfg.JoinNetwork != nil {
+		err = r.cfg.JoinNetwork(ctx, row.Service, &spec)
 	}
 
 	return spec, err
@@ -123,13 +123,13 @@ func (e noImageError) Error() string { return string(e) }
 
 // resolveImage pins the spec to the image recorded in the cluster state, whatever its tag refers to
 // on this node.
-func (w *Worker) resolveImage(ctx context.Context, s *Spec, revision fsm.Revision) error {
-	if w.cfg.Image == nil {
+func (r *Runner) resolveImage(ctx context.Context, s *Spec, revision fsm.Revision) error {
+	if r.cfg.Image == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, imageWait)
 	defer cancel()
-	id, reason, err := w.cfg.Image(ctx, revision)
+	id, reason, err := r.cfg.Image(ctx, revision)
 	if reason != "" {
 		return noImageError(reason)
 	}
@@ -139,7 +139,7 @@ func (w *Worker) resolveImage(ctx context.Context, s *Spec, revision fsm.Revisio
 
 // runContainer runs a container on the engine. It frees the name if a stale container of this
 // cluster holds it, and reports Starting if the start is slow.
-func (w *Worker) runContainer(ctx context.Context, row fsm.Container, spec Spec) (Container, error) {
+func (r *Runner) runContainer(ctx context.Context, row fsm.Container, spec Spec) (Container, error) {
 	ctx, cancel := context.WithTimeout(ctx, runTimeout)
 	defer cancel()
 
@@ -148,14 +148,14 @@ func (w *Worker) runContainer(ctx context.Context, row fsm.Container, spec Spec)
 	reporting.Go(func() {
 		if row.Observed == fsm.Pending && backoff.Sleep(reportCtx, slowStart) {
 			// A failure does not matter, because the next report supersedes this one.
-			_, _ = w.proposer.Propose(reportCtx, fsm.Observe{Node: row.Node, Service: row.Service,
+			_, _ = r.proposer.Propose(reportCtx, fsm.Observe{Node: row.Node, Service: row.Service,
 				Number: row.Number, Generation: row.Generation, Created: row.Created, Phase: fsm.Starting})
 		}
 	})
 
-	c, err := w.engine.Run(ctx, spec)
-	if err != nil && w.cfg.Classify(err) == NameTaken && w.clearName(ctx, row, spec.Name) {
-		c, err = w.engine.Run(ctx, spec)
+	c, err := r.engine.Run(ctx, spec)
+	if err != nil && r.cfg.Classify(err) == NameTaken && r.clearName(ctx, row, spec.Name) {
+		c, err = r.engine.Run(ctx, spec)
 	}
 
 	cancelReport()
@@ -166,19 +166,19 @@ func (w *Worker) runContainer(ctx context.Context, row fsm.Container, spec Spec)
 
 // clearName removes a container of this cluster that has the row's name but belongs to an older row
 // with the same number, on a node that shares this engine. It reports whether it removed one.
-func (w *Worker) clearName(ctx context.Context, row fsm.Container, name string) bool {
-	labels := w.rowLabels(row)
+func (r *Runner) clearName(ctx context.Context, row fsm.Container, name string) bool {
+	labels := r.rowLabels(row)
 	delete(labels, LabelNode)
 	delete(labels, LabelCreated)
-	list, err := w.engine.List(ctx, labels)
+	list, err := r.engine.List(ctx, labels)
 	if err != nil {
 		return false
 	}
 	for _, c := range list {
 		if v := versionOf(c); c.Name == name && v.created < row.Created {
-			w.logRemoval(rowKey{row.Service, row.Number}, c, "stale container killed",
+			r.logRemoval(rowKey{row.Service, row.Number}, c, "stale container killed",
 				"its name is needed by a newer container; it was created on "+c.Labels[LabelNode])
-			return w.kill(ctx, c) == nil
+			return r.kill(ctx, c) == nil
 		}
 	}
 	return false
@@ -191,7 +191,7 @@ type startFailure struct {
 	reason    string
 }
 
-func (w *Worker) classifyStartError(ctx context.Context, row fsm.Container, err error) startFailure {
+func (r *Runner) classifyStartError(ctx context.Context, row fsm.Container, err error) startFailure {
 	if errors.As(err, new(noLeaseError)) {
 		return startFailure{retry: true}
 	}
@@ -207,7 +207,7 @@ func (w *Worker) classifyStartError(ctx context.Context, row fsm.Container, err 
 	if explained := interface{ Reason() string }(nil); errors.As(err, &explained) {
 		return startFailure{reason: fmt.Sprintf("%s%s: %s", fsm.ReasonCannotRun, row.Node, explained.Reason())}
 	}
-	switch w.cfg.Classify(err) {
+	switch r.cfg.Classify(err) {
 	case PortTaken:
 		return startFailure{portTaken: true, reason: fmt.Sprintf("port %d is in use on %s", row.Port, row.Node)}
 	case NoImage:
@@ -215,7 +215,7 @@ func (w *Worker) classifyStartError(ctx context.Context, row fsm.Container, err 
 			fsm.ReasonCannotRun, row.Node, row.Image)}
 	case NameTaken:
 		return startFailure{reason: fmt.Sprintf("%s%s: the name %s is in use by a container that orch does not manage: remove it",
-			fsm.ReasonCannotRun, row.Node, Name(w.cfg.ClusterID(), row))}
+			fsm.ReasonCannotRun, row.Node, Name(r.cfg.ClusterID(), row))}
 	case Unavailable:
 		return startFailure{retry: true}
 	}
@@ -224,9 +224,9 @@ func (w *Worker) classifyStartError(ctx context.Context, row fsm.Container, err 
 	}
 
 	// An engine that fails in the middle of a start may return an unrelated error.
-	if _, lerr := w.listContainers(ctx); lerr != nil {
+	if _, lerr := r.listContainers(ctx); lerr != nil {
 		return startFailure{retry: true}
 	}
 
-	return startFailure{reason: fmt.Sprintf("%s%s: %s", fsm.ReasonCannotRun, row.Node, w.redactSecrets(row.Service, err.Error()))}
+	return startFailure{reason: fmt.Sprintf("%s%s: %s", fsm.ReasonCannotRun, row.Node, r.redactSecrets(row.Service, err.Error()))}
 }

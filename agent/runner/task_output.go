@@ -30,22 +30,22 @@ func (b *tailBuffer) Write(p []byte) (int, error) {
 func (b *tailBuffer) String() string { return lastBytes(string(b.data), crashLogSize) }
 
 // readTaskOutput returns the tail of a container's output, with timestamps.
-func (w *Worker) readTaskOutput(ctx context.Context, c Container) string {
+func (r *Runner) readTaskOutput(ctx context.Context, c Container) string {
 	ctx, cancel := context.WithTimeout(ctx, crashLogTimeout)
 	defer cancel()
 	var out tailBuffer
-	if err := w.engine.Logs(ctx, c.ID, Output{Lines: crashLogLines, Times: true}, &out); err != nil {
-		w.log.Warn("failed to read container output", "container", c.Name, "reason", err)
+	if err := r.engine.Logs(ctx, c.ID, Output{Lines: crashLogLines, Times: true}, &out); err != nil {
+		r.log.Warn("failed to read container output", "container", c.Name, "reason", err)
 	}
 	return out.String()
 }
 
 // followTaskOutput reads the output of a container that is about to be stopped and removed. Call
 // finish after that.
-func (w *Worker) followTaskOutput(ctx context.Context, c Container) (finish func() string) {
-	soFar := w.readTaskOutput(ctx, c) // in case the container is gone before the stream opens
+func (r *Runner) followTaskOutput(ctx context.Context, c Container) (finish func() string) {
+	soFar := r.readTaskOutput(ctx, c) // in case the container is gone before the stream opens
 	if k, isTask := taskKeyOf(c); isTask {
-		w.saveTaskOutput(k, soFar) // for TaskLogs, while the engine removes the container
+		r.saveTaskOutput(k, soFar) // for TaskLogs, while the engine removes the container
 	}
 
 	ctx, cancel := context.WithCancel(ctx)
@@ -53,7 +53,7 @@ func (w *Worker) followTaskOutput(ctx context.Context, c Container) (finish func
 	var out tailBuffer
 	go func() {
 		defer close(done)
-		_ = w.engine.Logs(ctx, c.ID, Output{Lines: crashLogLines, Times: true, Follow: true}, &out)
+		_ = r.engine.Logs(ctx, c.ID, Output{Lines: crashLogLines, Times: true, Follow: true}, &out)
 	}()
 
 	return func() string {
@@ -69,65 +69,65 @@ func (w *Worker) followTaskOutput(ctx context.Context, c Container) (finish func
 
 // taskOutputPath returns the file that holds a task's label on its first line, followed by its
 // output. The before commands of a service share one file.
-func (w *Worker) taskOutputPath(k taskKey) string {
+func (r *Runner) taskOutputPath(k taskKey) string {
 	if k.job != "" {
-		return filepath.Join(w.jobOutputDir(), k.service+"."+k.label())
+		return filepath.Join(r.jobOutputDir(), k.service+"."+k.label())
 	}
-	return filepath.Join(w.cfg.CrashLogDir, k.service+".before")
+	return filepath.Join(r.cfg.CrashLogDir, k.service+".before")
 }
 
-func (w *Worker) saveTaskOutput(k taskKey, text string) {
-	if w.cfg.CrashLogDir == "" {
+func (r *Runner) saveTaskOutput(k taskKey, text string) {
+	if r.cfg.CrashLogDir == "" {
 		return
 	}
-	path := w.taskOutputPath(k)
+	path := r.taskOutputPath(k)
 	err := os.MkdirAll(filepath.Dir(path), 0o700)
 	if err == nil {
 		err = disk.WriteAtomically(path, []byte(k.label()+"\n"+text))
 	}
-	if err = errors.Join(err, w.pruneCrashLogs()); err != nil {
-		w.log.Warn("failed to save output of "+k.describe(), "service", k.service, "reason", err)
+	if err = errors.Join(err, r.pruneCrashLogs()); err != nil {
+		r.log.Warn("failed to save output of "+k.describe(), "service", k.service, "reason", err)
 	}
 }
 
 // TaskLogs copies the output of a service's last before command to out, if that ran on this node.
-func (w *Worker) TaskLogs(ctx context.Context, service string, o Output, out io.Writer) error {
-	sv, _ := w.views.View().Service(service)
+func (r *Runner) TaskLogs(ctx context.Context, service string, o Output, out io.Writer) error {
+	sv, _ := r.views.View().Service(service)
 	k := currentTask(sv)
-	return w.copyTaskOutput(ctx, k, o, out, func(sv fsm.Service) (here, active bool) {
-		return currentTask(sv) == k && sv.Task.Node == w.cfg.Node, sv.Task.Phase == fsm.Running
+	return r.copyTaskOutput(ctx, k, o, out, func(sv fsm.Service) (here, active bool) {
+		return currentTask(sv) == k && sv.Task.Node == r.cfg.Node, sv.Task.Phase == fsm.Running
 	})
 }
 
 // copyTaskOutput copies a task's output from its container or its file. state reports whether the
 // task belongs to this node, and whether it has yet to end.
-func (w *Worker) copyTaskOutput(ctx context.Context, k taskKey, o Output, out io.Writer, state func(fsm.Service) (here, active bool)) error {
+func (r *Runner) copyTaskOutput(ctx context.Context, k taskKey, o Output, out io.Writer, state func(fsm.Service) (here, active bool)) error {
 	for {
-		sv, _ := w.views.View().Service(k.service)
+		sv, _ := r.views.View().Service(k.service)
 		if here, active := state(sv); !here {
 			return nil
 		} else if !active {
-			return w.savedTaskOutput(k, o, out)
+			return r.savedTaskOutput(k, o, out)
 		}
-		found, err := w.taskContainers(ctx, k)
+		found, err := r.taskContainers(ctx, k)
 		switch {
 		case err != nil:
 			return err
 		case len(found) > 0 && found[0].State != stateCreated:
-			return w.liveTaskOutput(ctx, k, found[0], o, out)
+			return r.liveTaskOutput(ctx, k, found[0], o, out)
 		case !o.Follow || !backoff.Sleep(ctx, taskInterval):
-			return w.savedTaskOutput(k, o, out) // its container may just have been removed
+			return r.savedTaskOutput(k, o, out) // its container may just have been removed
 		}
 	}
 }
 
 // liveTaskOutput falls back to the saved output of a command that is being stopped, because Docker
 // refuses the logs of a container while it removes it.
-func (w *Worker) liveTaskOutput(ctx context.Context, k taskKey, c Container, o Output, out io.Writer) error {
+func (r *Runner) liveTaskOutput(ctx context.Context, k taskKey, c Container, o Output, out io.Writer) error {
 	tracked := &trackingWriter{Writer: out}
-	err := w.engine.Logs(ctx, c.ID, o, tracked)
-	if _, _, wanted := w.taskState(k); err != nil && (!wanted || w.markedTimedOut(k)) && !tracked.written {
-		return w.savedTaskOutput(k, o, out)
+	err := r.engine.Logs(ctx, c.ID, o, tracked)
+	if _, _, wanted := r.taskState(k); err != nil && (!wanted || r.markedTimedOut(k)) && !tracked.written {
+		return r.savedTaskOutput(k, o, out)
 	}
 	return err
 }
@@ -143,8 +143,8 @@ func (t *trackingWriter) Write(p []byte) (int, error) {
 	return t.Writer.Write(p)
 }
 
-func (w *Worker) savedTaskOutput(k taskKey, o Output, out io.Writer) error {
-	content, err := os.ReadFile(w.taskOutputPath(k))
+func (r *Runner) savedTaskOutput(k taskKey, o Output, out io.Writer) error {
+	content, err := os.ReadFile(r.taskOutputPath(k))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("read the output of the %s: %w", k.describe(), err)
 	}

@@ -40,7 +40,7 @@ func TestBeforeOutputWhileItsContainerIsRemoved(t *testing.T) {
 		h.apply(fsm.TimeOutTask{Service: "shop", Build: 1, Attempt: 1})
 		h.advance(shopGrace / 2)
 		var out strings.Builder
-		if err := h.w.TaskLogs(h.t.Context(), "shop", runner.Output{}, &out); err != nil || out.String() != "table 1 of 2\n" {
+		if err := h.runner.TaskLogs(h.t.Context(), "shop", runner.Output{}, &out); err != nil || out.String() != "table 1 of 2\n" {
 			t.Errorf("output = %q, %v; want the command's line", out.String(), err)
 		}
 	})

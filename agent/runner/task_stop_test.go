@@ -16,7 +16,7 @@ func shopSpec(image string) appspec.Spec {
 	return appspec.Spec{Name: "shop", Image: image, Before: []string{"migrate"}, Grace: appspec.Duration(shopGrace), Private: true}.WithDefaults()
 }
 
-// runTaskIgnoringStop starts the worker with a before command that has printed a line and ignores its
+// runTaskIgnoringStop starts the runner with a before command that has printed a line and ignores its
 // stop signal.
 func runTaskIgnoringStop(h *testNode, level int, spec appspec.Spec) {
 	h.apply(fsm.SetLevel{Level: level, Seen: 1 << 20})
@@ -103,7 +103,7 @@ func TestBeforeOutputOutlivesItsContainer(t *testing.T) {
 			h.crashLogDir = t.TempDir()
 			logs := func(o runner.Output) string {
 				var out strings.Builder
-				if err := h.w.TaskLogs(h.t.Context(), "shop", o, &out); err != nil {
+				if err := h.runner.TaskLogs(h.t.Context(), "shop", o, &out); err != nil {
 					t.Fatal(err)
 				}
 				return out.String()

@@ -68,14 +68,14 @@ const (
 
 // taskState reports whether the cluster waits for this node to report the end of a task, and whether
 // the task should continue.
-func (w *Worker) taskState(k taskKey) (sv fsm.Service, awaited, wanted bool) {
-	v := w.views.View()
+func (r *Runner) taskState(k taskKey) (sv fsm.Service, awaited, wanted bool) {
+	v := r.views.View()
 	sv, _ = v.Service(k.service)
 	if k.job != "" {
-		awaited, wanted = w.jobState(sv, k)
+		awaited, wanted = r.jobState(sv, k)
 		return sv, awaited, wanted
 	}
-	ours := currentTask(sv) == k && sv.Task.Node == w.cfg.Node && sv.Task.Phase == fsm.Running
+	ours := currentTask(sv) == k && sv.Task.Node == r.cfg.Node && sv.Task.Phase == fsm.Running
 	wanted = ours && v.TaskWanted(sv)
 	awaited = wanted || (ours && v.AtLevel() >= fsm.TaskLevel)
 	return sv, awaited, wanted
@@ -83,21 +83,21 @@ func (w *Worker) taskState(k taskKey) (sv fsm.Service, awaited, wanted bool) {
 
 // reconcileTasks starts a goroutine for each before command and job that this node should run or
 // has a container for, and returns the containers that belong to rows. Only passes call it.
-func (w *Worker) reconcileTasks(ctx context.Context, list []Container) (rows []Container) {
-	w.sweepJobOutput()
+func (r *Runner) reconcileTasks(ctx context.Context, list []Container) (rows []Container) {
+	r.sweepJobOutput()
 	var keys []taskKey
-	for _, sv := range w.views.View().Services {
-		keys = append(keys, w.activeRuns(sv)...)
-		if sv.Task.Node != w.cfg.Node {
+	for _, sv := range r.views.View().Services {
+		keys = append(keys, r.activeRuns(sv)...)
+		if sv.Task.Node != r.cfg.Node {
 			continue
 		}
-		if _, awaited, _ := w.taskState(currentTask(sv)); awaited {
+		if _, awaited, _ := r.taskState(currentTask(sv)); awaited {
 			keys = append(keys, currentTask(sv))
 		}
 	}
 
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	r.mu.Lock()
+	defer r.mu.Unlock()
 
 	for _, c := range list {
 		switch k, isTask := taskKeyOf(c); {
@@ -105,27 +105,27 @@ func (w *Worker) reconcileTasks(ctx context.Context, list []Container) (rows []C
 			rows = append(rows, c)
 		case isTask:
 			keys = append(keys, k)
-		case w.oneOffs[c.Labels[LabelTask]] != c.Labels[LabelService]: // left by an earlier run of the daemon
-			w.ops.Go(func() { w.kill(ctx, c) }) // on failure, the next pass retries
+		case r.oneOffs[c.Labels[LabelTask]] != c.Labels[LabelService]: // left by an earlier run of the daemon
+			r.ops.Go(func() { r.kill(ctx, c) }) // on failure, the next pass retries
 		}
 	}
 
 	for _, k := range keys {
-		if w.activeTasks[k] {
+		if r.activeTasks[k] {
 			continue
 		}
 
-		w.activeTasks[k] = true
-		w.ops.Go(func() {
+		r.activeTasks[k] = true
+		r.ops.Go(func() {
 			if k.job != "" {
-				w.superviseJob(ctx, k)
+				r.superviseJob(ctx, k)
 			} else {
-				w.superviseTask(ctx, k)
+				r.superviseTask(ctx, k)
 			}
-			w.mu.Lock()
-			delete(w.activeTasks, k)
-			w.mu.Unlock()
-			w.wake()
+			r.mu.Lock()
+			delete(r.activeTasks, k)
+			r.mu.Unlock()
+			r.wake()
 		})
 	}
 
@@ -135,79 +135,79 @@ func (w *Worker) reconcileTasks(ctx context.Context, list []Container) (rows []C
 // superviseTask runs a command for as long as it is wanted and stops it otherwise. It then reports
 // the result and removes the container. If the daemon exits first, the command keeps running and
 // the next daemon waits for it.
-func (w *Worker) superviseTask(ctx context.Context, k taskKey) {
-	end := fsm.EndTask{Service: k.service, Build: k.build, Attempt: k.attempt, Node: w.cfg.Node}
+func (r *Runner) superviseTask(ctx context.Context, k taskKey) {
+	end := fsm.EndTask{Service: k.service, Build: k.build, Attempt: k.attempt, Node: r.cfg.Node}
 	ended := false
-	w.retryTask(ctx, k, func() (err error) {
-		ended, err = w.runTask(ctx, k, &end)
+	r.retryTask(ctx, k, func() (err error) {
+		ended, err = r.runTask(ctx, k, &end)
 		return err
 	})
 	if !ended {
-		w.retryTask(ctx, k, func() error { return w.stopTask(ctx, k) })
+		r.retryTask(ctx, k, func() error { return r.stopTask(ctx, k) })
 		end.Canceled, end.Reason = true, "canceled: stopped before it finished"
 	}
-	if !end.Canceled || w.views.View().AtLevel() >= fsm.TaskLevel {
-		w.reportTaskEnd(ctx, k, end)
+	if !end.Canceled || r.views.View().AtLevel() >= fsm.TaskLevel {
+		r.reportTaskEnd(ctx, k, end)
 	}
 	if ended {
-		w.retryTask(ctx, k, func() error { return w.removeTask(ctx, k) })
+		r.retryTask(ctx, k, func() error { return r.removeTask(ctx, k) })
 	}
 }
 
 // reportTaskEnd proposes end until the view shows it. Before that, a pass would find the command
 // unfinished.
-func (w *Worker) reportTaskEnd(ctx context.Context, k taskKey, end fsm.Command) {
+func (r *Runner) reportTaskEnd(ctx context.Context, k taskKey, end fsm.Command) {
 	for n := 1; ctx.Err() == nil; n++ {
-		if _, awaited, _ := w.taskState(k); !awaited {
+		if _, awaited, _ := r.taskState(k); !awaited {
 			return
 		}
 		timeoutCtx, cancel := context.WithTimeout(ctx, proposeTimeout)
-		_, err := w.proposer.Propose(timeoutCtx, end)
+		_, err := r.proposer.Propose(timeoutCtx, end)
 		cancel()
 		if err != nil && !errors.Is(err, fsm.ErrStale) {
-			w.log.Debug("failed to report result of "+k.describe(), "service", k.service, "reason", err)
+			r.log.Debug("failed to report result of "+k.describe(), "service", k.service, "reason", err)
 		}
 		backoff.Sleep(ctx, retryDelay(n))
 	}
 }
 
-func (w *Worker) retryTask(ctx context.Context, k taskKey, step func() error) {
+func (r *Runner) retryTask(ctx context.Context, k taskKey, step func() error) {
 	for n := 1; ctx.Err() == nil; n++ {
 		err := step()
 		if err == nil || ctx.Err() != nil {
 			return
 		}
 		if n == 1 {
-			w.log.Warn("failed to manage "+k.describe()+", retrying", "service", k.service, "reason", w.redactSecrets(k.service, err.Error()))
+			r.log.Warn("failed to manage "+k.describe()+", retrying", "service", k.service, "reason", r.redactSecrets(k.service, err.Error()))
 		}
 		backoff.Sleep(ctx, retryDelay(n))
 	}
 }
 
-func (w *Worker) taskContainers(ctx context.Context, k taskKey) ([]Container, error) {
+func (r *Runner) taskContainers(ctx context.Context, k taskKey) ([]Container, error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	list, err := w.engine.List(ctx, w.taskLabels(appspec.Spec{Name: k.service}, k.label()))
-	w.markLeaseStops(list)
+	list, err := r.engine.List(ctx, r.taskLabels(appspec.Spec{Name: k.service}, k.label()))
+	r.markLeaseStops(list)
 	return list, err
 }
 
 // runTask returns true when the command has a result, which it writes to end, and false when the
 // command is no longer wanted. Errors come from the engine.
-func (w *Worker) runTask(ctx context.Context, k taskKey, end *fsm.EndTask) (ended bool, err error) {
+func (r *Runner) runTask(ctx context.Context, k taskKey, end *fsm.EndTask) (ended bool, err error) {
 	for started := false; ; {
-		found, err := w.taskContainers(ctx, k)
-		sv, _, wanted := w.taskState(k)
+		found, err := r.taskContainers(ctx, k)
+		sv, _, wanted := r.taskState(k)
 		switch {
 		case err != nil:
 			return false, err
 		case !wanted: // even if it has exited: an earlier orchd may have sent the stop signal
 			return false, nil
 		case len(found) > 0 && found[0].State == stateExited:
-			w.saveTaskOutput(k, w.readTaskOutput(ctx, found[0]))
-			end.Good, end.Reason = found[0].ExitCode == 0, fsm.ShortenReason(w.taskExitReason(ctx, found[0]), 0)
+			r.saveTaskOutput(k, r.readTaskOutput(ctx, found[0]))
+			end.Good, end.Reason = found[0].ExitCode == 0, fsm.ShortenReason(r.taskExitReason(ctx, found[0]), 0)
 			end.Code = causeOfExit(found[0])
-			if err := w.syncTaskVolumes(found[0], sv.TaskRevision().Spec); err != nil && end.Good {
+			if err := r.syncTaskVolumes(found[0], sv.TaskRevision().Spec); err != nil && end.Good {
 				end.Good, end.Reason = false, fsm.ShortenReason(err.Error(), 0)
 				end.Code = fsm.CauseOther
 			}
@@ -217,8 +217,8 @@ func (w *Worker) runTask(ctx context.Context, k taskKey, end *fsm.EndTask) (ende
 			return true, nil
 		case len(found) > 0 && found[0].State != stateCreated:
 			started = true
-		case !started && !w.hasOtherTask(k):
-			failure, err := w.startTask(ctx, k, sv.Newest())
+		case !started && !r.hasOtherTask(k):
+			failure, err := r.startTask(ctx, k, sv.Newest())
 			if err != nil || failure != "" {
 				end.Reason = fsm.ShortenReason(failure, 0)
 				return err == nil, err
@@ -235,10 +235,10 @@ func (w *Worker) runTask(ctx context.Context, k taskKey, end *fsm.EndTask) (ende
 
 // hasOtherTask reports whether an earlier run of the same command is still being stopped here. The
 // cluster does not know about a command that ran while this node was considered lost.
-func (w *Worker) hasOtherTask(k taskKey) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for other := range w.activeTasks {
+func (r *Runner) hasOtherTask(k taskKey) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for other := range r.activeTasks {
 		if other != k && other.service == k.service && other.job == k.job {
 			return true
 		}
@@ -248,37 +248,37 @@ func (w *Worker) hasOtherTask(k taskKey) bool {
 
 // startTask starts a command. It returns failure if the command cannot run, or an error if the
 // start should be retried.
-func (w *Worker) startTask(ctx context.Context, k taskKey, revision fsm.Revision) (failure string, err error) {
-	w.log.Info("starting before command", "service", k.service, "build", k.build, "attempt", k.attempt)
+func (r *Runner) startTask(ctx context.Context, k taskKey, revision fsm.Revision) (failure string, err error) {
+	r.log.Info("starting before command", "service", k.service, "build", k.build, "attempt", k.attempt)
 	if len(revision.Spec.Before) == 0 { // below fsm.TaskLevel, removing it does not supersede the task
 		return "it was removed from the spec", nil
 	}
-	return w.startCommand(ctx, k, revision, revision.Spec.Before, func(spec Spec) error { return w.runCommand(ctx, spec) })
+	return r.startCommand(ctx, k, revision, revision.Spec.Before, func(spec Spec) error { return r.runCommand(ctx, spec) })
 }
 
 // startCommand prepares the container of a command and passes its spec to run. Its results are
 // those of startTask.
-func (w *Worker) startCommand(ctx context.Context, k taskKey, revision fsm.Revision, command []string, run func(Spec) error) (failure string, err error) {
-	row := fsm.Container{Service: k.service, Generation: k.build<<16 | uint64(k.attempt), Node: w.cfg.Node,
+func (r *Runner) startCommand(ctx context.Context, k taskKey, revision fsm.Revision, command []string, run func(Spec) error) (failure string, err error) {
+	row := fsm.Container{Service: k.service, Generation: k.build<<16 | uint64(k.attempt), Node: r.cfg.Node,
 		Image: revision.Spec.Image, ImageID: revision.ImageID, Build: revision.Build}
-	spec, err := w.prepareSpec(ctx, row, revision)
+	spec, err := r.prepareSpec(ctx, row, revision)
 	if err == nil {
-		command, err = w.unsealCommand(revision.Spec, command)
+		command, err = r.unsealCommand(revision.Spec, command)
 	}
 
 	var started func()
 	if err == nil {
-		started, err = w.admitStart(ctx, spec.Name, revision.Spec, row.Number)
+		started, err = r.admitStart(ctx, spec.Name, revision.Spec, row.Number)
 	}
 	if err == nil {
-		setOneOffCommand(&spec, w.taskLabels(revision.Spec, k.label()), command)
+		setOneOffCommand(&spec, r.taskLabels(revision.Spec, k.label()), command)
 		spec.Labels[labelGrace] = time.Duration(revision.Spec.Grace).String()
 		spec.InfoLabels[labelBoot] = disk.BootID("/")
 		err = run(spec)
 		started()
 	}
 	if err != nil && !errors.As(err, new(claimError)) {
-		if startErr := w.classifyStartError(ctx, row, err); !startErr.retry {
+		if startErr := r.classifyStartError(ctx, row, err); !startErr.retry {
 			return startErr.reason, nil
 		}
 	}
@@ -286,17 +286,17 @@ func (w *Worker) startCommand(ctx context.Context, k taskKey, revision fsm.Revis
 	return "", err
 }
 
-func (w *Worker) runCommand(ctx context.Context, spec Spec) error {
+func (r *Runner) runCommand(ctx context.Context, spec Spec) error {
 	ctx, cancel := context.WithTimeout(ctx, runTimeout)
 	defer cancel()
-	_, err := w.engine.Run(ctx, spec)
+	_, err := r.engine.Run(ctx, spec)
 	return err
 }
 
 // stopTask sends the stop signal, and kills the command after its grace period. The engine then
 // removes the container immediately, so its output is read during the stop.
-func (w *Worker) stopTask(ctx context.Context, k taskKey) error {
-	found, err := w.taskContainers(ctx, k)
+func (r *Runner) stopTask(ctx context.Context, k taskKey) error {
+	found, err := r.taskContainers(ctx, k)
 	if err != nil || len(found) == 0 {
 		return err
 	}
@@ -305,27 +305,27 @@ func (w *Worker) stopTask(ctx context.Context, k taskKey) error {
 	if err != nil {
 		grace = unlabeledGrace
 	}
-	w.log.Info("stopping "+k.describe()+" that is no longer needed", "service", k.service, "container", c.Name, "grace", grace)
-	finish := w.followTaskOutput(ctx, c)
-	_, err = w.stop(ctx, c, grace)
-	w.saveTaskOutput(k, finish())
+	r.log.Info("stopping "+k.describe()+" that is no longer needed", "service", k.service, "container", c.Name, "grace", grace)
+	finish := r.followTaskOutput(ctx, c)
+	_, err = r.stop(ctx, c, grace)
+	r.saveTaskOutput(k, finish())
 	return err
 }
 
-func (w *Worker) removeTask(ctx context.Context, k taskKey) error {
-	found, err := w.taskContainers(ctx, k)
+func (r *Runner) removeTask(ctx context.Context, k taskKey) error {
+	found, err := r.taskContainers(ctx, k)
 	for _, c := range found {
-		err = errors.Join(err, w.kill(ctx, c))
+		err = errors.Join(err, r.kill(ctx, c))
 	}
 	return err
 }
 
 // stoppingTasks returns the keys of the commands in list that are still running although
 // they are no longer wanted.
-func (w *Worker) stoppingTasks(list []Container) (keys []taskKey) {
+func (r *Runner) stoppingTasks(list []Container) (keys []taskKey) {
 	for _, c := range list {
 		if k, isTask := taskKeyOf(c); isTask && isAlive(c) {
-			if _, _, wanted := w.taskState(k); !wanted {
+			if _, _, wanted := r.taskState(k); !wanted {
 				keys = append(keys, k)
 			}
 		}
@@ -345,10 +345,10 @@ func (s passSnapshot) taskMayWrite(sv fsm.Service) bool {
 }
 
 // taskLabels returns the labels of a service's container that has no row.
-func (w *Worker) taskLabels(s appspec.Spec, id string) map[string]string {
+func (r *Runner) taskLabels(s appspec.Spec, id string) map[string]string {
 	labels := map[string]string{}
 	maps.Copy(labels, s.Labels)
-	maps.Copy(labels, w.nodeLabels())
+	maps.Copy(labels, r.nodeLabels())
 	labels[LabelService], labels[LabelTask] = s.Name, id
 	return labels
 }
@@ -362,23 +362,23 @@ func setOneOffCommand(s *Spec, labels map[string]string, command []string) {
 }
 
 // taskExitReason describes how a command exited, including its last output if it failed.
-func (w *Worker) taskExitReason(ctx context.Context, c Container) string {
+func (r *Runner) taskExitReason(ctx context.Context, c Container) string {
 	reason := fmt.Sprintf("exit code %d", c.ExitCode)
 	if c.ExitCode < 0 {
 		reason = "exited"
 	}
 
-	c.Reason = w.redactSecrets(c.Labels[LabelService], c.Reason)
-	if w.views.View().AtLevel() >= fsm.DeploymentLevel { // below it, fsm.ParseCause takes a job's hint as certain
-		c = w.witness.withKillHint(c)
+	c.Reason = r.redactSecrets(c.Labels[LabelService], c.Reason)
+	if r.views.View().AtLevel() >= fsm.DeploymentLevel { // below it, fsm.ParseCause takes a job's hint as certain
+		c = r.witness.withKillHint(c)
 	}
 	if c.Reason != "" {
 		reason += ", " + c.Reason
 	}
 
 	var out bytes.Buffer
-	if w.engine.Logs(ctx, c.ID, Output{Lines: taskReasonLines}, &out) == nil && c.ExitCode != 0 {
-		if output := strings.Join(strings.Fields(w.redactSecrets(c.Labels[LabelService], out.String())), " "); output != "" {
+	if r.engine.Logs(ctx, c.ID, Output{Lines: taskReasonLines}, &out) == nil && c.ExitCode != 0 {
+		if output := strings.Join(strings.Fields(r.redactSecrets(c.Labels[LabelService], out.String())), " "); output != "" {
 			reason += ": " + output
 		}
 	}

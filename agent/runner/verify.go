@@ -17,13 +17,13 @@ const verifyService = "orch.verify"
 // RunVerification runs a volume's backup.verify in a new container of the given revision, with dir
 // mounted in place of the volume. The container has no network, no other volume and no host path. It
 // passes the container's spec to run, which must return when the container exits.
-func (w *Worker) RunVerification(ctx context.Context, revision fsm.Revision, volume appspec.Volume, dir string, run func(Spec) (int, error)) (int, error) {
-	row := fsm.Container{Service: revision.Spec.Name, Generation: rand.Uint64(), Node: w.cfg.Node,
+func (r *Runner) RunVerification(ctx context.Context, revision fsm.Revision, volume appspec.Volume, dir string, run func(Spec) (int, error)) (int, error) {
+	row := fsm.Container{Service: revision.Spec.Name, Generation: rand.Uint64(), Node: r.cfg.Node,
 		Image: revision.Spec.Image, ImageID: revision.ImageID, Build: revision.Build}
 	id := strconv.FormatUint(row.Generation, 10)
-	defer w.trackOneOff(id, verifyService)()
+	defer r.trackOneOff(id, verifyService)()
 
-	spec, err := w.verificationSpec(ctx, row, revision, volume.Backup.Verify)
+	spec, err := r.verificationSpec(ctx, row, revision, volume.Backup.Verify)
 	code := 0
 	if err == nil {
 		spec.Labels[LabelTask] = id
@@ -33,42 +33,42 @@ func (w *Worker) RunVerification(ctx context.Context, revision fsm.Revision, vol
 	if err == nil {
 		return code, nil
 	}
-	if failure := w.classifyStartError(ctx, row, err); !failure.retry {
+	if failure := r.classifyStartError(ctx, row, err); !failure.retry {
 		return 0, errors.New(failure.reason)
 	}
 
-	return 0, errors.New(w.redactSecrets(row.Service, err.Error()))
+	return 0, errors.New(r.redactSecrets(row.Service, err.Error()))
 }
 
-func (w *Worker) verificationSpec(ctx context.Context, row fsm.Container, revision fsm.Revision, command []string) (spec Spec, err error) {
+func (r *Runner) verificationSpec(ctx context.Context, row fsm.Container, revision fsm.Revision, command []string) (spec Spec, err error) {
 	s := revision.Spec
 	s.Volumes, s.Mounts = nil, nil
 
 	if s.HasSecrets() {
-		if s, err = w.cfg.Unseal(s); err != nil {
+		if s, err = r.cfg.Unseal(s); err != nil {
 			return spec, err
 		}
 	}
-	if spec, err = w.containerSpec(row, s, 0); err != nil {
+	if spec, err = r.containerSpec(row, s, 0); err != nil {
 		return spec, err
 	}
 
 	row.Service = verifyService
-	spec.Name = Name(w.cfg.ClusterID(), row)
-	setOneOffCommand(&spec, w.taskLabels(appspec.Spec{Name: verifyService, Labels: s.Labels}, ""),
+	spec.Name = Name(r.cfg.ClusterID(), row)
+	setOneOffCommand(&spec, r.taskLabels(appspec.Spec{Name: verifyService, Labels: s.Labels}, ""),
 		s.ExpandSecrets(command))
 	spec.NoNetwork, spec.DNS, spec.Search, spec.Hosts = true, nil, nil, nil
 	if spec.Hostname != "" { // some databases do not start unless it resolves
 		spec.Hosts = []string{spec.Hostname + ":127.0.0.1"}
 	}
 
-	if err := w.resolveImage(ctx, &spec, revision); err != nil {
+	if err := r.resolveImage(ctx, &spec, revision); err != nil {
 		return spec, err
 	}
-	if err := w.writeFiles(&spec, s.Files); err != nil {
+	if err := r.writeFiles(&spec, s.Files); err != nil {
 		return spec, err
 	}
 
-	err = w.copyBundles(ctx, &spec, s.Bundles)
+	err = r.copyBundles(ctx, &spec, s.Bundles)
 	return spec, err
 }

@@ -175,14 +175,14 @@ func (g *volumeGate) endFreeze(f *volumeFreeze) {
 }
 
 // AwaitThaw returns when the container with this name or ID is not paused by FreezeVolumes.
-func (w *Worker) AwaitThaw(ctx context.Context, container string) error {
-	return w.gate.whenClear(ctx, func(f *volumeFreeze) bool { return f.pauses(container) }, func() {})
+func (r *Runner) AwaitThaw(ctx context.Context, container string) error {
+	return r.gate.whenClear(ctx, func(f *volumeFreeze) bool { return f.pauses(container) }, func() {})
 }
 
 // FrozenSince reports whether FreezeVolumes had the container with this name or ID paused at any
 // moment since t.
-func (w *Worker) FrozenSince(container string, t time.Time) bool {
-	g := &w.gate
+func (r *Runner) FrozenSince(container string, t time.Time) bool {
+	g := &r.gate
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return !g.thawed[container].Before(t) || slices.ContainsFunc(g.freezes, func(f *volumeFreeze) bool { return f.pauses(container) })

@@ -9,7 +9,7 @@ import (
 )
 
 func TestTaskOfAnEarlierBootMayHaveLostItsWrites(t *testing.T) {
-	w := &Worker{cfg: Config{VolumeDir: t.TempDir()}}
+	r := &Runner{cfg: Config{VolumeDir: t.TempDir()}}
 	writable := appspec.Volume{Name: "data"}
 	readOnly := appspec.Volume{Name: "data", ReadOnly: true}
 	for name, c := range map[string]struct {
@@ -22,7 +22,7 @@ func TestTaskOfAnEarlierBootMayHaveLostItsWrites(t *testing.T) {
 		"read-only volume": {map[string]string{labelBoot: "earlier"}, readOnly, nil},
 		"earlier release":  {nil, writable, nil},
 	} {
-		err := w.syncTaskVolumes(Container{Labels: c.labels}, appspec.Spec{Volumes: []appspec.Volume{c.volume}})
+		err := r.syncTaskVolumes(Container{Labels: c.labels}, appspec.Spec{Volumes: []appspec.Volume{c.volume}})
 		if !errors.Is(err, c.want) {
 			t.Errorf("%s: error = %v, want %v", name, err, c.want)
 		}

@@ -11,17 +11,17 @@ import (
 
 // VolumeInUse returns an error if a container on this node may write to a volume. It queries the
 // engine, so it also finds containers that are not in the cluster state.
-func (w *Worker) VolumeInUse(ctx context.Context, key string) error {
-	if err := w.OneOffUses(key); err != nil {
+func (r *Runner) VolumeInUse(ctx context.Context, key string) error {
+	if err := r.OneOffUses(key); err != nil {
 		return err
 	}
 
-	list, err := w.listContainers(ctx)
+	list, err := r.listContainers(ctx)
 	if err != nil {
 		return err
 	}
 
-	v := w.views.View()
+	v := r.views.View()
 	for _, c := range list {
 		if !isAlive(c) || c.Labels[LabelService] == verifyService {
 			continue
@@ -34,7 +34,7 @@ func (w *Worker) VolumeInUse(ctx context.Context, key string) error {
 			spec = sv.SpecOf(row)
 		}
 		if !known || mountsKey(spec, key, rowKeyOf(c).number) {
-			return fmt.Errorf("%w: container %s on %s may still write to %s", fsm.ErrVolumeConflict, c.Name, w.cfg.Node, key)
+			return fmt.Errorf("%w: container %s on %s may still write to %s", fsm.ErrVolumeConflict, c.Name, r.cfg.Node, key)
 		}
 	}
 
@@ -42,12 +42,12 @@ func (w *Worker) VolumeInUse(ctx context.Context, key string) error {
 }
 
 // OneOffUses returns an error if a command of 'orchctl run' may have a volume mounted.
-func (w *Worker) OneOffUses(key string) error {
+func (r *Runner) OneOffUses(key string) error {
 	name, _, _ := appspec.ParseVolumeKey(key)
-	users := w.views.View().VolumeUsers(name)
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, service := range w.oneOffs {
+	users := r.views.View().VolumeUsers(name)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, service := range r.oneOffs {
 		if slices.Contains(users, service) {
 			return fmt.Errorf("%w: a command of 'orchctl run %s' uses %s", fsm.ErrVolumeConflict, service, key)
 		}

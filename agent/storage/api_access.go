@@ -12,7 +12,7 @@ import (
 // and ends of the one-off containers that use a volume.
 func (nv *Volumes) VolumeAccess(oneOffs func(key string) uint64) *api.VolumeAccess {
 	return &api.VolumeAccess{
-		Node: nv.Store.Node, Store: nv.Store, Peer: nv.peers.Client, InUse: nv.Worker.VolumeInUse, OneOffs: oneOffs, Usage: volumecopy.Usage,
+		Node: nv.Store.Node, Store: nv.Store, Peer: nv.peers.Client, InUse: nv.Runner.VolumeInUse, OneOffs: oneOffs, Usage: volumecopy.Usage,
 		Downloads: nv.restoreProgress.downloads,
 		Room:      nv.Store.Room,
 		Export: func(ctx context.Context, w io.Writer, dir string) error {

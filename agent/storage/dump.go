@@ -38,7 +38,7 @@ func (nv *Volumes) runDump(ctx context.Context, key string, stdout io.Writer) er
 		}
 	}
 	// The container may be paused for the copy of another volume.
-	if err := nv.Worker.AwaitThaw(ctx, runner.Name(nv.commands.clusterID(), rows[i])); err != nil {
+	if err := nv.Runner.AwaitThaw(ctx, runner.Name(nv.commands.clusterID(), rows[i])); err != nil {
 		return err
 	}
 	sv, volume, _ := v.BackupOwner(key)

@@ -207,7 +207,7 @@ func (lr *LeaseRenewer) confirm(ctx context.Context, v *fsm.State, needed map[st
 	return nil
 }
 
-// CheckLease implements worker.Watchdog.
+// CheckLease implements runner.Watchdog.
 func (lr *LeaseRenewer) CheckLease(key string) error {
 	if enforcedDelay(lr.views.View(), key) == 0 || lr.watchdog.Holds(key) {
 		return nil
@@ -250,10 +250,10 @@ func (lr *LeaseRenewer) impairments() (out []api.Impairment) {
 	return out
 }
 
-// WatchFreeze implements worker.Watchdog.
+// WatchFreeze implements runner.Watchdog.
 func (lr *LeaseRenewer) WatchFreeze(ctx context.Context, labels map[string]string, dirs, ids []string, deadline time.Time) (func(bool), error) {
 	return lr.watchdog.WatchFreeze(ctx, watchdog.Users{Labels: labels, Dirs: dirs}, ids, deadline)
 }
 
-// StopReason implements worker.Watchdog.
+// StopReason implements runner.Watchdog.
 func (lr *LeaseRenewer) StopReason(id string) string { return lr.watchdog.StopReason(id) }

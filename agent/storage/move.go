@@ -233,7 +233,7 @@ func (nv *Volumes) checkCopy(ctx context.Context, target string, c api.CopyReque
 			fsm.ErrVolumeConflict, runtime.GOARCH, c.Arch)
 	}
 
-	// This node's own state has to show the phase, because its worker acts on that.
+	// This node's own state has to show the phase, because its runner acts on that.
 	wait, cancel := context.WithTimeout(ctx, volumeRequestTimeout)
 	defer cancel()
 
@@ -247,9 +247,9 @@ func (nv *Volumes) checkCopy(ctx context.Context, target string, c api.CopyReque
 		return fmt.Errorf("%w: %q does not move from %s to %s", api.ErrForbidden, c.Key, nv.Store.Node, target)
 	}
 
-	inUse := nv.Worker.OneOffUses(c.Key) // would fail the last round, after the service was stopped
+	inUse := nv.Runner.OneOffUses(c.Key) // would fail the last round, after the service was stopped
 	if c.Final {
-		inUse = nv.Worker.VolumeInUse(ctx, c.Key)
+		inUse = nv.Runner.VolumeInUse(ctx, c.Key)
 	}
 
 	if inUse != nil {

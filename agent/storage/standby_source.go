@@ -65,11 +65,11 @@ func (nv *Volumes) checkStandbyRound(ctx context.Context, target string, c api.C
 		return run, fmt.Errorf("%w: data written on %s may not work on %s: add a node of the same architecture, or use backup.dump",
 			fsm.ErrVolumeConflict, runtime.GOARCH, c.Arch)
 	case run.Method == appspec.QuiesceStop && c.Final:
-		err = nv.Worker.VolumeInUse(ctx, b.SourceKey())
+		err = nv.Runner.VolumeInUse(ctx, b.SourceKey())
 	case run.Method == appspec.QuiesceStop: // it would fail the last round, after the service was stopped
-		err = nv.Worker.OneOffUses(b.SourceKey())
+		err = nv.Runner.OneOffUses(b.SourceKey())
 	case awaited && checkpoint.BeforeRestore: // its later writes would be neither saved nor restored
-		err = nv.Worker.OneOffUses(b.SourceKey())
+		err = nv.Runner.OneOffUses(b.SourceKey())
 	}
 	if err != nil {
 		return run, err
@@ -228,7 +228,7 @@ func (nv *Volumes) whileFrozen(ctx context.Context, run fsm.StandbyRun, keys []s
 		return 0, f()
 	}
 	began := time.Now()
-	thaw, err := nv.Worker.FreezeVolumes(ctx, keys, deadline)
+	thaw, err := nv.Runner.FreezeVolumes(ctx, keys, deadline)
 	if err != nil {
 		return 0, FreezeFailure(err)
 	}

@@ -28,7 +28,7 @@ var (
 
 // verifyBackups runs the verifications that are assigned to this node, one at a time. A run that an
 // earlier orchd did not finish starts again, after its data have been deleted here and its container
-// by the worker.
+// by the runner.
 func (nv *Volumes) verifyBackups(ctx context.Context, v *fsm.State) error {
 	scratch := filepath.Join(nv.Store.Dir, verifyDir, nv.Store.Node)
 	err := nv.removeScratch(ctx, scratch)
@@ -155,7 +155,7 @@ func (nv *Volumes) hasExpired(ctx context.Context, key, backup string) bool {
 
 func (nv *Volumes) runVerifyCommand(ctx context.Context, sv fsm.Service, revision fsm.Revision, volume appspec.Volume, dir string) error {
 	output := &outputTail{}
-	code, err := nv.Worker.RunVerification(ctx, revision, volume, dir, func(spec runner.Spec) (int, error) {
+	code, err := nv.Runner.RunVerification(ctx, revision, volume, dir, func(spec runner.Spec) (int, error) {
 		spec.Attach = &engine.Session{Out: output, Err: output}
 		return nv.commands.engine.RunOnce(ctx, spec)
 	})

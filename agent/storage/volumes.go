@@ -49,7 +49,7 @@ type Volumes struct {
 	peers    *cluster.Peers
 	proposer *cluster.Proposer
 	clock    *cluster.Clock
-	Worker   *runner.Worker
+	Runner   *runner.Runner
 	Leases   *LeaseRenewer
 	commands backupCommands
 	backups  *backupService
@@ -81,7 +81,7 @@ type Engine interface {
 	VolumeUsers(ctx context.Context, labels map[string]string, dirs []string) ([]engine.VolumeUser, error)
 }
 
-// New starts nothing. The caller sets Worker, which itself needs Prepare and Leases.
+// New starts nothing. The caller sets Runner, which itself needs Prepare and Leases.
 func New(c Config) *Volumes {
 	m := c.Member
 	nv := &Volumes{
@@ -94,7 +94,7 @@ func New(c Config) *Volumes {
 	nv.backups = &backupService{nv, semaphore.NewWeighted(maxRepositoryQueries), semaphore.NewWeighted(1)}
 	nv.Leases = &LeaseRenewer{
 		self: m.Views.Self, volumeDir: c.Dir, views: m.Views, peers: m.Peers, proposer: m.Proposer,
-		watchdog: c.Watchdog, engine: c.Engine, granted: func() { nv.Worker.Wake() }, log: c.Logger,
+		watchdog: c.Watchdog, engine: c.Engine, granted: func() { nv.Runner.Wake() }, log: c.Logger,
 	}
 	return nv
 }
@@ -104,10 +104,10 @@ func (nv *Volumes) Impairments() []api.Impairment {
 	return append(nv.Leases.impairments(), nv.restoreProgress.impairments(nv.views.View())...)
 }
 
-// Prepare is the worker's check before it mounts the volumes of a container.
+// Prepare is the runner's check before it mounts the volumes of a container.
 func (nv *Volumes) Prepare(spec appspec.Spec, number int) error {
 	v := nv.views.Committed()
-	// 'orchctl run' does not wait for the worker, and the state may be as old as the directory.
+	// 'orchctl run' does not wait for the runner, and the state may be as old as the directory.
 	if !nv.caughtUp.Load() && v.AtLevel() >= fsm.IntegrityLevel && len(v.VolumesOf(spec, number)) > 0 {
 		ctx, cancel := context.WithTimeout(context.Background(), catchUpWait)
 		defer cancel()

@@ -55,7 +55,7 @@ const (
 	lockFile     = "lock"
 )
 
-// Subdirectories that the worker writes.
+// Subdirectories that the runner writes.
 const (
 	// FilesDir holds the config files of the current containers.
 	FilesDir = "files"

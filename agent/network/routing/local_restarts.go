@@ -35,10 +35,10 @@ func NewLocalRestarts(notify func()) *LocalRestarts {
 	return &LocalRestarts{notify: notify, addrs: map[rowKey]restartedAddr{}}
 }
 
-// Record implements worker.Config.AddrChanged. An empty address leaves only the published port.
+// Record implements runner.Config.AddrChanged. An empty address leaves only the published port.
 func (r *LocalRestarts) Record(row fsm.Container, addr string) {
 	if r.localAddr(row) == addr {
-		return // notify wakes the worker, which would report the address again
+		return // notify wakes the runner, which would report the address again
 	}
 	r.mu.Lock()
 	r.addrs[rowKey{row.Service, row.Number}] = restartedAddr{row.Created, row.Generation, row.LocalAddr, addr}

@@ -32,7 +32,7 @@ type Config struct {
 	View    func() *fsm.State
 	// Containers lists this node's containers.
 	Containers func(context.Context) ([]engine.Container, error)
-	// Saved writes what the worker has saved of a finished container or, with number 0, of the last
+	// Saved writes what the runner has saved of a finished container or, with number 0, of the last
 	// before command.
 	Saved func(ctx context.Context, service string, number int, o engine.Output, w io.Writer) error
 	// DeleteSaved deletes that and the crash logs of a removed service.

@@ -27,7 +27,7 @@ type Service struct {
 	Self   string
 	Views  *cluster.Views
 	Peers  *cluster.Peers
-	Worker *runner.Worker
+	Runner *runner.Runner
 }
 
 // Logs writes the logs of the matching containers to w. With q.Follow it also includes containers
@@ -166,7 +166,7 @@ func (s *Service) rowLogs(ctx context.Context, q api.LogQuery, row fsm.Container
 		out := lines.prefixed(fmt.Sprintf("%s/%d | ", row.Service, row.Number))
 		defer out.flush()
 		options := runner.Output{Follow: q.Follow, Lines: q.Tail, Since: q.Since, Times: q.Times}
-		err := s.Worker.Logs(ctx, row.Service, row.Number, options, out)
+		err := s.Runner.Logs(ctx, row.Service, row.Number, options, out)
 		if errors.Is(err, runner.ErrNoContainer) && !q.Follow { // no output is missing, so the query has not failed
 			_, err = fmt.Fprintln(lines.prefixed("orchd: "), err)
 		}
@@ -198,7 +198,7 @@ func (s *Service) taskLogs(ctx context.Context, q api.LogQuery, node string, lin
 	if node == s.Self {
 		out := lines.prefixed(q.Service + "/before | ")
 		defer out.flush()
-		return s.Worker.TaskLogs(ctx, q.Service, runner.Output{Follow: q.Follow, Lines: q.Tail, Since: q.Since, Times: q.Times}, out)
+		return s.Runner.TaskLogs(ctx, q.Service, runner.Output{Follow: q.Follow, Lines: q.Tail, Since: q.Since, Times: q.Times}, out)
 	}
 	c, err := s.Peers.Client(node)
 	if err != nil {
@@ -213,9 +213,9 @@ func (s *Service) taskLogs(ctx context.Context, q api.LogQuery, node string, lin
 // SavedOutput implements Config.Saved.
 func (s *Service) SavedOutput(ctx context.Context, service string, number int, o runner.Output, w io.Writer) error {
 	if number == 0 {
-		return s.Worker.TaskLogs(ctx, service, o, w)
+		return s.Runner.TaskLogs(ctx, service, o, w)
 	}
-	if err := s.Worker.Logs(ctx, service, number, o, w); !errors.Is(err, runner.ErrNoContainer) {
+	if err := s.Runner.Logs(ctx, service, number, o, w); !errors.Is(err, runner.ErrNoContainer) {
 		return err
 	}
 	return nil
@@ -226,7 +226,7 @@ func (s *Service) JobLogs(ctx context.Context, q api.JobLogQuery, node string, w
 	if node == s.Self {
 		out := (&lineWriter{w: w}).prefixed("")
 		defer out.flush()
-		return s.Worker.JobLogs(ctx, q.Service, q.Job, q.Run, runner.Output{Follow: q.Follow, Lines: q.Tail, Since: q.Since, Times: q.Times}, out)
+		return s.Runner.JobLogs(ctx, q.Service, q.Job, q.Run, runner.Output{Follow: q.Follow, Lines: q.Tail, Since: q.Since, Times: q.Times}, out)
 	}
 	if n, member := s.Views.View().Node(node); q.Local || !member || n.Status == fsm.NodeDead || n.Status == fsm.NodeLeft {
 		return fmt.Errorf("%w from node %s, which has the output", api.ErrUnreachable, node)
@@ -246,7 +246,7 @@ const crashLogTimeout = 3 * time.Second
 // CrashLogs returns the last output of dead containers. It is stored on the nodes that ran them, so
 // each node is queried.
 func (s *Service) CrashLogs(ctx context.Context, q api.LogQuery) ([]api.CrashLog, error) {
-	own, err := s.Worker.CrashLogs(q.Service, q.Number, q.Tail)
+	own, err := s.Runner.CrashLogs(q.Service, q.Number, q.Tail)
 	if err != nil {
 		return nil, err
 	}

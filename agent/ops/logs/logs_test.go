@@ -40,7 +40,7 @@ func (engineWithoutContainers) List(context.Context, map[string]string) ([]runne
 // orchctl fails if a stream reports an error, which must mean that output is missing.
 func TestLogsOfAPendingContainerAreNoFailure(t *testing.T) {
 	cfg := runner.Config{Node: "n1", ClusterID: func() string { return "c1" }}
-	s := &Service{Self: "n1", Worker: runner.New(cfg, fsm.NewStore(), nil, engineWithoutContainers{})}
+	s := &Service{Self: "n1", Runner: runner.New(cfg, fsm.NewStore(), nil, engineWithoutContainers{})}
 	var out bytes.Buffer
 	err := s.rowLogs(t.Context(), api.LogQuery{Service: "acts"}, fsm.Container{Service: "acts", Number: 1, Node: "n1"}, &lineWriter{w: &out})
 	if want := "orchd: no such container on this node: acts/1"; err != nil || !strings.HasPrefix(out.String(), want) {

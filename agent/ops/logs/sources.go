@@ -18,7 +18,7 @@ import (
 	"orch/agent/runner/engine"
 )
 
-// source is a container on this node, a file of the archive, or output that the worker has saved.
+// source is a container on this node, a file of the archive, or output that the runner has saved.
 type source struct {
 	archive.File // only Container and First are set unless it is kept
 	kind         sourceKind

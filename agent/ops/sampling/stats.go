@@ -37,7 +37,7 @@ type StatsConfig struct {
 	MaxSize   int64 // of the files, in bytes
 	Member    *cluster.Member
 	Proxy     *proxy.Proxy
-	Worker    *runner.Worker
+	Runner    *runner.Runner
 	OpenUsage func(ctx context.Context, id string) (engine.UsageReader, error)
 	Logger    *slog.Logger
 
@@ -62,7 +62,7 @@ func NewStats(c StatsConfig) *Stats {
 	tcp := perView(m.Views.View, tcpServices)
 	shares := perView(m.Views.View, errorShares)
 	limits := perView(m.Views.View, func(v *fsm.State) map[stats.Container]float32 { return memoryLimits(v, self) })
-	isCurrent := func() bool { return m.Views.Leader() != "" && c.Worker.Ready() }
+	isCurrent := func() bool { return m.Views.Leader() != "" && c.Runner.Ready() }
 	restarts := restartCounter{self: self}
 	recorder := stats.NewRecorder(self, m.Clock.Now, func() stats.Reading {
 		in := stats.Reading{

@@ -169,14 +169,14 @@ func (sr *Reporter) impairedComponents() (out []api.Impairment) {
 		})
 	}
 
-	if reason, since := sr.Worker.Impaired(); reason != "" {
+	if reason, since := sr.Runner.Impaired(); reason != "" {
 		out = append(out, api.Impairment{
 			What: api.EngineImpairment, Since: since,
 			Reason: "the container engine does not respond (" + innermostCause(reason) + ")",
 			Meaning: "running containers keep serving, but none is started or stopped on that node; " +
 				"see 'systemctl status docker' there, and restart Docker if it hangs",
 		})
-	} else if name, reason, since := sr.Worker.FailingStop(); name != "" {
+	} else if name, reason, since := sr.Runner.FailingStop(); name != "" {
 		out = append(out, api.Impairment{
 			What: api.EngineImpairment, Since: since,
 			Reason:  "the container engine cannot stop " + name + " (" + innermostCause(reason) + ")",

@@ -52,7 +52,7 @@ type Reporter struct {
 	Volumes     *storage.Volumes
 	HTTPS       certificates.Reporter
 	Machine     *reboot.Machine
-	Worker      *runner.Worker
+	Runner      *runner.Runner
 	Proxy       *proxy.Proxy
 	Predecessor *handover.Predecessor
 	Images      *imagestore.Store
@@ -82,7 +82,7 @@ func (sr *Reporter) Ready() error {
 		return errors.New("this is a clone, and stays out of the cluster: 'orchctl status' shows what to do")
 	case sr.Stopping.Load():
 		return errors.New("stopping")
-	case !sr.Worker.Ready():
+	case !sr.Runner.Ready():
 		return errors.New(sr.NotReadyReason())
 	case !sr.Serving.Load():
 		return errors.New("the public port is not open yet")
@@ -92,7 +92,7 @@ func (sr *Reporter) Ready() error {
 
 // NotReadyReason explains what a node that has not reconciled is waiting for.
 func (sr *Reporter) NotReadyReason() string {
-	if reason, _ := sr.Worker.Impaired(); reason != "" {
+	if reason, _ := sr.Runner.Impaired(); reason != "" {
 		return "not reconciled yet: the container engine does not respond: " + reason
 	}
 	if id, _ := sr.Views.Raft.Leader(); id == "" {

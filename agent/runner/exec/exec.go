@@ -24,7 +24,7 @@ type Service struct {
 	Views    *cluster.Views
 	Peers    *cluster.Peers
 	Engine   Engine
-	Worker   *runner.Worker
+	Runner   *runner.Runner
 	Previews api.PreviewWaker
 
 	OneOffs OneOffCounter
@@ -106,7 +106,7 @@ func (e *Service) Exec(ctx context.Context, req api.ExecRequest, streams api.Exe
 
 	if !req.Own {
 		name := runner.Name(e.Identity.ClusterID(), row)
-		if err := e.Worker.AwaitThaw(ctx, name); err != nil {
+		if err := e.Runner.AwaitThaw(ctx, name); err != nil {
 			return 0, err
 		}
 		return e.Engine.Attach(ctx, name, session)
@@ -123,7 +123,7 @@ func (e *Service) Exec(ctx context.Context, req api.ExecRequest, streams api.Exe
 		stop(errRolledBack)
 	}()
 
-	code, err := e.Worker.RunOneOff(running, row, req.Command, func(spec runner.Spec) (int, error) {
+	code, err := e.Runner.RunOneOff(running, row, req.Command, func(spec runner.Spec) (int, error) {
 		spec.Attach = &session
 		return e.Engine.RunOnce(running, spec)
 	})

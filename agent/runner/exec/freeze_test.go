@@ -62,7 +62,7 @@ func newPausableService(t *testing.T, from, until time.Duration) (s *Service, ro
 	row, _ = store.View().Container("acts", 1)
 	eng := &pausableEngine{name: runner.Name(identity.ClusterID(), row)}
 	w := runner.New(runner.Config{ClusterID: identity.ClusterID, Pauser: eng, Watchdog: eng}, nil, nil, nil)
-	s = &Service{Self: row.Node, Identity: identity, Views: &cluster.Views{Store: store}, Engine: eng, Worker: w}
+	s = &Service{Self: row.Node, Identity: identity, Views: &cluster.Views{Store: store}, Engine: eng, Runner: w}
 	began := time.Now()
 	t.Cleanup(func() { time.Sleep(until) })
 	time.AfterFunc(from, func() {

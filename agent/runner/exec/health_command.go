@@ -26,11 +26,11 @@ func (e *Service) HealthCommandRunner(unseal func(appspec.Spec) (appspec.Spec, e
 // an error, which says nothing about the container.
 func (e *Service) runUnlessFrozen(ctx context.Context, row fsm.Container, command []string) (control.ExecResult, error) {
 	name, began := runner.Name(e.Identity.ClusterID(), row), time.Now()
-	if err := e.Worker.AwaitThaw(ctx, name); err != nil {
+	if err := e.Runner.AwaitThaw(ctx, name); err != nil {
 		return control.ExecResult{}, err
 	}
 	result, err := e.runHealthCommand(ctx, name, command)
-	if (result.Code != 0 || result.TimedOut) && e.Worker.FrozenSince(name, began) {
+	if (result.Code != 0 || result.TimedOut) && e.Runner.FrozenSince(name, began) {
 		return control.ExecResult{}, fmt.Errorf("container %s was paused for a copy of its volumes", name)
 	}
 	return result, err
