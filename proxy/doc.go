@@ -14,21 +14,20 @@
 //
 // A request passes through these files:
 //
-//  1. accept.go and client_conn.go serve a connection with one goroutine. HTTP/2 goes through
-//     net/http (http2.go) and then follows the same steps.
-//  2. request.go and header.go parse the header, and reject what two servers might read differently.
-//  3. route_match.go selects the service by host and then by longest route. access.go checks its rules,
-//     first those of deny.go.
+//  1. listener.go accepts a connection, and client_conn.go serves it with one goroutine. HTTP/2 goes
+//     through net/http (http2*.go) and then follows the same steps.
+//  2. http1_*.go parse the request, and reject what two servers might read differently.
+//  3. route.go selects the service in the table (table*.go), and access.go checks its rules.
 //  4. The package turns hands out a turn, which selects the row.
-//  5. row_choice.go claims a slot on it, or on another row if it is draining, busy (late_requests.go),
-//     failing (failing_rows.go), unreachable (unreachable_rows.go) or full (max_in_flight.go). Otherwise
-//     the request waits (row_wait.go).
-//  6. forward.go sends the request with its forwarding_headers.go, and body_pump.go or splice.go its body.
-//  7. After a failure, retry.go decides whether to try another row, and local_response.go which
-//     error the client gets. During an update, assets.go looks for a missing static file on the other build.
-//  8. response.go parses the response, response_repair.go repairs a malformed one, and response_write.go
-//     writes it. stats.go and access_log.go record the request, and reasons.go says why it was refused or cut.
-//     client_counts.go counts who has sent it.
+//  5. row_choice.go claims a slot on it, or on another row for the reasons in the other row_*.go.
+//     If there is none, the request waits (row_wait.go).
+//  6. forward*.go send the request on a connection of upstream_conn.go, and copy the response.
+//     nethttp_*.go do that on the net/http path.
+//  7. After a failure, retry.go decides whether to try another row, and error_*.go what the client gets.
+//     During an update, asset.go looks for a missing static file on the other build.
+//  8. stats*.go and access_log.go record the request.
+//
+// tcp.go and port_*.go relay connections that are not HTTP.
 //
 // The package knows nothing about Raft, Docker or gossip.
 package proxy

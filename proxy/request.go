@@ -1,266 +1,178 @@
 package proxy
 
 import (
-	"bytes"
-	"slices"
-	"unicode/utf8"
-	"unsafe"
+	"time"
+
+	"orch/proxy/turns"
 )
 
-// request is a parsed request header. Its slices point into the client's input buffer.
-type request struct {
-	header
-	method string
-	target []byte // origin-form, not decoded
-	path   string // decoded
-	host   []byte
-	expect bool
-	id     []byte // X-Request-Id: the client's if valid, otherwise generated for the first attempt
-	idBuf  [requestIDLen]byte
-	// maxForwards is the value of Max-Forwards if it applies to the method, and otherwise -1.
-	maxForwards int64
-	stripLen    int  // bytes of target to strip before forwarding
-	singleUse   bool // the connection to the row carries no further request
-	http2       bool // translated from HTTP/2
+// requestState is the routing and retry state of one request. Both request paths use it.
+type requestState struct {
+	proxy            *Proxy
+	client           *clientConn   // nil if the context signals a disconnect, as for HTTP/2
+	routing          *routingTable // the table that service came from
+	service          *service
+	listenerService  string // service whose ServiceListener accepted the request
+	host             string // as the client sent it
+	path             string // decoded
+	stripLen         int    // bytes of path to strip before forwarding
+	method           string
+	start            time.Time
+	attemptStart     time.Time  // zero unless the current attempt is yet to be counted for its build
+	holdDeadline     time.Time  // end of the wait for a row; zero until a wait is needed
+	plannedSince     time.Time  // start of the wait for an Expected service; zero if there was none
+	plannedQueue     *waitQueue // set while it has a place among those who wait for one
+	responseDeadline time.Time  // when the response must have started; zero means no limit
+	waitedUntil      time.Time  // end of the last wait for a row; zero if there was none
+	turn             uint64
+	source           turns.Source // "" until a turn has been taken
+	upstream         *upstream    // the currently claimed row
+	servedBy         *upstream    // the row that responded
+	trialOf          *upstream    // the skipped row whose trial request this is
+	holdsLimit       bool         // it counts for the MaxInFlight of upstream
+	isStream         bool         // see beginStream
+	tried            []*upstream  // each row is tried at most once
+	delivered        bool         // a container received the request but did not respond
+	retriedAsset     bool         // it was also sent to another build; see assetRetry
+	avoidNode        string       // node of the last row that failed
+	lastErr          error        // error for the client if no other row is left
+	counts           bool         // it counts for autoscaling, once it is admitted
+	redial           bool         // the next attempt must wait; see mayRedial
+	inside           bool         // it arrived on a service discovery address
+	secure           bool         // the client uses TLS; only set if it may get a cookie
+	endUse           func()       // nil unless it counts as the use of a preview
+	mayReload        bool         // a browser loads a page of a preview
+	cookie           string       // value of the sticky cookie
+	loginFields      string       // header lines that checkLogin adds to the response
+
+	headerTime    time.Duration // from start to the response header of servedBy, without the wait for the client
+	clientAtFault bool          // the proxy's own response is no failure of the service
+	reason        string        // why the proxy has refused the request or cut its response
+	gaveUp        bool          // the client stopped waiting before there was a response
+	firstStart    bool          // the service had FirstStart when the request arrived
+	upload        *uploadClock  // nil unless the body is streamed
+	header        headerLookup  // nil until admit
+	peer          *peerInfo     // nil until admit
+	sender        requestSender // zero until admit, and for a call by name
+	isRefused     bool          // by an access rule
 }
 
-// unsafeString returns b as a string without copying. It is valid only until b is modified.
-func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+// begin resets the state and finds the service, or returns the response that rejects the request.
+// If intercepted is not nil, a request on a public port gets it as the response instead of going to
+// a service.
+func (rs *requestState) begin(p *Proxy, listenerService, method, host, path string, now time.Time, intercepted error) error {
+	r := p.routing.Load()
+	*rs = requestState{
+		proxy: p, routing: r, listenerService: listenerService, host: host, path: path, method: method, start: now,
+		tried: rs.tried[:0],
+	}
+	rs.service = rs.findService(r)
 
-// unsafeBytes returns s as a slice without copying. It must not be modified.
-func unsafeBytes(s string) []byte { return unsafe.Slice(unsafe.StringData(s), len(s)) }
-
-// parse parses a complete request header. secure is true if it arrived over TLS.
-func (r *request) parse(b []byte, secure bool) error {
-	r.reset()
-	*r = request{header: r.header, maxForwards: -1}
-	end := bytes.IndexByte(b, '\n')
-	line, rest := b[:end-1], b[end+1:]
-	if err := r.parseRequestLine(line); err != nil {
-		return err
-	}
-	if err := r.parseFields(rest); err != nil {
-		return err
-	}
-	if err := r.finishParse(); err != nil {
-		return err
-	}
-	return r.validate(secure)
-}
-
-// parseRequestLine parses METHOD SP target SP HTTP/1.x.
-func (r *request) parseRequestLine(line []byte) error {
-	i := bytes.IndexByte(line, ' ')
-	j := bytes.LastIndexByte(line, ' ')
-	if i < 1 || j == i || !allInClass(line[:i], isToken) {
-		return errRequestLine
-	}
-
-	version, target := line[j+1:], line[i+1:j]
-	if len(version) != 8 || unsafeString(version[:5]) != "HTTP/" || version[6] != '.' {
-		return errRequestLine
-	}
-	if unsafeString(version) != "HTTP/1.1" && unsafeString(version) != "HTTP/1.0" {
-		return errVersion
-	}
-	r.minor = version[7] - '0'
-
-	if len(target) > r.limits.target {
-		return errTargetTooLong
-	}
-	if len(target) == 0 {
-		return errTarget
-	}
-	if !allInClass(target, isTarget) {
-		if slices.ContainsFunc(target, isForbiddenInTarget) {
-			return errTarget
+	if listenerService == "" {
+		if path == alivePath {
+			return p.aliveResponse(r)
 		}
-		target = escapeTarget(target) // curl, PHP and Java send UTF-8 as it is
+		if intercepted != nil {
+			return intercepted
+		}
 	}
 
-	r.method, r.target = unsafeString(line[:i]), target
-	if r.method == "CONNECT" {
-		return errConnect
+	if rs.service == nil {
+		return r.noRouteError(host)
 	}
 
+	rs.firstStart = rs.service.FirstStart
+	if d := rs.service.Timeout; d > 0 {
+		rs.responseDeadline = now.Add(d)
+	}
+	if listenerService == "" {
+		rs.stripLen = rs.service.stripLength(path)
+	}
+
+	stripped := stripPath(path, rs.stripLen)
+	if isInternalPath(path) || (rs.stripLen > 0 && isInternalPath(stripped)) {
+		if !rs.service.ExposeInternal {
+			return errInternalPath
+		}
+		return nil
+	}
+
+	rs.counts = countsForScaling(rs.service, stripped)
 	return nil
 }
 
-// isForbiddenInTarget reports whether servers may disagree on what a byte in a request target means.
-func isForbiddenInTarget(c byte) bool { return c < utf8.RuneSelf && byteClasses[c]&isTarget == 0 }
+// findService returns the request's service in r.
+func (rs *requestState) findService(r *routingTable) *service {
+	if rs.listenerService != "" {
+		return r.services[rs.listenerService]
+	}
+	return r.match(rs.host, rs.path)
+}
 
-// escapeTarget percent-encodes the bytes that HTTP/1.1 forbids in a request target.
-func escapeTarget(target []byte) (escaped []byte) {
-	const digits = "0123456789ABCDEF"
-	for _, c := range target {
-		if byteClasses[c]&isTarget == 0 {
-			escaped = append(escaped, '%', digits[c>>4], digits[c&15])
-		} else {
-			escaped = append(escaped, c)
+// needsOwnConn reports whether the connection to the row must end with this request. Many servers send a body
+// after HEAD, which may come late and be taken for the next response.
+func (rs *requestState) needsOwnConn() bool { return rs.service.NoKeepAlive || rs.method == "HEAD" }
+
+// responseTimeout returns how long the current row has to start its response, or 0 for no limit.
+// All attempts and waits of a request share one deadline.
+func (rs *requestState) responseTimeout() time.Duration {
+	if rs.responseDeadline.IsZero() {
+		return rs.service.Timeout
+	}
+	if len(rs.tried) < 2 && rs.holdDeadline.IsZero() && !rs.holdsLimit {
+		return rs.service.Timeout // no earlier attempt or wait has used any of it
+	}
+	return max(time.Until(rs.responseDeadline), time.Millisecond)
+}
+
+// restartResponseDeadline is called when the request body has been sent, so that the client's
+// upload time does not count against the row.
+func (rs *requestState) restartResponseDeadline() {
+	if d := rs.service.Timeout; d > 0 {
+		rs.responseDeadline = time.Now().Add(d)
+	}
+}
+
+// refresh switches to the latest table. A service that was removed has no rows.
+func (rs *requestState) refresh() {
+	rs.routing = rs.proxy.routing.Load()
+	if s := rs.findService(rs.routing); s != nil && s.Name == rs.service.Name {
+		rs.service = s
+		return
+	}
+	removed := *rs.service
+	removed.rows, removed.Expected = nil, false
+	rs.service = &removed
+}
+
+// releaseUpstream releases the request's claim on its row.
+func (rs *requestState) releaseUpstream() {
+	u := rs.upstream
+	if u == nil {
+		return
+	}
+
+	rs.upstream = nil
+	if rs.isStream {
+		rs.endStream(u)
+		return
+	}
+
+	if rs.holdsLimit {
+		rs.holdsLimit = false
+		u.releaseLimited()
+	}
+
+	u.release()
+	rs.service.queue.wakeFirst()
+}
+
+func (rs *requestState) reportFailure(u *upstream, err error) {
+	if u.eject(time.Now()) {
+		rs.proxy.metrics.ejections.Add(1)
+		if isPathFailure(err) {
+			rs.noteUnreached(u)
 		}
 	}
-	return escaped
-}
-
-// validate checks the target and fields together, and extracts the host, path and request ID.
-func (r *request) validate(secure bool) error {
-	hosts := 0
-	for i := range r.fields {
-		switch f := &r.fields[i]; f.id {
-		case fieldHost:
-			hosts++
-			r.host = f.value
-			if f.drop {
-				return errConnectionHeader
-			}
-		case fieldExpect:
-			if !equalFold(f.value, "100-continue") {
-				return errExpect
-			}
-			r.expect = r.minor == 1
-		case fieldMaxForwards:
-			if n, ok := parseDecimal(f.value); ok && r.usesMaxForwards() {
-				r.maxForwards = n
-			}
-		case fieldRequestID:
-			if validRequestID(f.value) {
-				r.id = f.value
-			}
-		}
-	}
-
-	missingHost := len(r.host) == 0 && r.minor == 1 // HTTP/1.0 needs none
-	if hosts > 1 || missingHost || !validHost(r.host) {
-		return errHost
-	}
-
-	if r.target[0] != '/' {
-		if err := r.parseAbsoluteForm(secure); err != nil {
-			return err
-		}
-	}
-
-	path := r.target
-	if i := bytes.IndexByte(path, '?'); i >= 0 {
-		path = path[:i]
-	}
-
-	if bytes.IndexByte(path, '%') < 0 {
-		r.path = unsafeString(path)
-		return nil
-	}
-	if !escapesValid(path) {
-		return errTarget
-	}
-
-	r.path = percentDecode(unsafeString(path))
-	return nil
-}
-
-// parseAbsoluteForm converts an absolute-form target to origin-form. Its scheme must match the
-// connection, and its host must match Host. The asterisk-form is allowed for OPTIONS.
-func (r *request) parseAbsoluteForm(secure bool) error {
-	scheme := "http://"
-	if secure {
-		scheme = "https://"
-	}
-
-	t := r.target
-	if r.method == "OPTIONS" && len(t) == 1 && t[0] == '*' {
-		return nil
-	}
-	if len(t) < len(scheme) || !equalFold(t[:len(scheme)], scheme) {
-		return errTarget
-	}
-
-	t = t[len(scheme):]
-	i := bytes.IndexAny(t, "/?")
-	host := t
-	if i >= 0 {
-		host = t[:i]
-	}
-	if len(host) == 0 || !bytes.EqualFold(host, r.host) {
-		return errHost
-	}
-
-	switch {
-	case i < 0:
-		r.target = []byte("/")
-	case t[i] == '?':
-		return errTarget // would need a slash to be inserted; no real client sends this
-	default:
-		r.target = t[i:]
-	}
-
-	return nil
-}
-
-// validHost reports whether b is a valid Host value: a name or address with an optional port.
-func validHost(b []byte) bool {
-	if len(b) > 0 && b[0] == '[' {
-		i := bytes.IndexByte(b, ']')
-		if i < 2 || !allInClass(b[:i], isHost) {
-			return false
-		}
-		return validPort(b[i+1:])
-	}
-	if i := bytes.IndexByte(b, ':'); i >= 0 {
-		return i > 0 && validPort(b[i:]) && validHost(b[:i])
-	}
-	return allInClass(b, isHost) && !bytes.ContainsAny(b, "[]") && escapesValid(b)
-}
-
-func validPort(b []byte) bool {
-	if len(b) == 0 {
-		return true
-	}
-	for _, c := range b[1:] {
-		if c < '0' || c > '9' {
-			return false
-		}
-	}
-	return b[0] == ':' && len(b) <= 6
-}
-
-// validRequestID reports whether a client's request ID is safe to keep and write to logs.
-func validRequestID[T []byte | string](b T) bool {
-	if len(b) == 0 || len(b) > 128 {
-		return false
-	}
-	for i := range len(b) {
-		if byteClasses[b[i]]&isID == 0 {
-			return false
-		}
-	}
-	return true
-}
-
-// usesMaxForwards reports whether Max-Forwards applies to the request (RFC 9110, 7.6.2).
-func (r *request) usesMaxForwards() bool { return r.method == "OPTIONS" || r.method == "TRACE" }
-
-// checkMaxForwards returns the response to a request that must not be forwarded further, or nil.
-func checkMaxForwards(method string, forwards int64) error {
-	switch {
-	case forwards != 0:
-		return nil
-	case method == "TRACE":
-		return errTrace
-	}
-	return errFinalRecipient
-}
-
-// keepAlive reports whether the client connection stays open after the response.
-func (r *request) keepAlive() bool {
-	if r.minor == 0 {
-		return r.connKeepAlive && !r.connClose
-	}
-	return !r.connClose
-}
-
-// hasNoBody reports whether the request has no body.
-func (r *request) hasNoBody() bool { return !r.chunked && r.length <= 0 }
-
-// wantsUpgrade reports whether the request asks for a protocol upgrade that may be forwarded.
-func (r *request) wantsUpgrade() bool {
-	return r.connUpgrade && r.minor == 1 && r.hasNoBody() && upgradeAllowed(r.method, unsafeString(r.protocol))
+	rs.proxy.suspects.Suspect(rs.service.Name, u.Number, u.Generation, err.Error())
 }

@@ -54,7 +54,7 @@ func (rs *requestState) handleFailure(u *upstream, err error, s sendState, repla
 
 // mayRetry decides whether another row may get a request that has got no response. Any method may be
 // retried if nothing was sent, and otherwise only an idempotent one. A request whose body is partly
-// consumed is never retried. For retries after a response, see afterServerError and assets.go.
+// consumed is never retried. For retries after a response, see afterServerError and asset.go.
 func mayRetry(method string, s sendState, replayable bool) bool {
 	return replayable && (s == sentNothing || isIdempotent(method))
 }

@@ -1,11 +1,21 @@
 package proxy
 
 import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"errors"
 	"fmt"
 	"io"
+	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/coder/websocket"
+
+	"orch/scripts/testkit/testutil"
 )
 
 const okResponse = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
@@ -274,4 +284,208 @@ func TestIdleStreamTimeout(t *testing.T) {
 	defer close(never)
 	_, w = open(pause, never)
 	w.expectEOF()
+}
+
+// switchingBackend switches to the requested protocol, or to the one in the query, and then echoes.
+func switchingBackend(t *testing.T) Row {
+	return startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+		protocol := r.Header.Get("Upgrade")
+		if protocol == "" {
+			return
+		}
+		if r.URL.RawQuery != "" {
+			protocol = r.URL.RawQuery
+		}
+		conn, buffered, err := http.NewResponseController(w).Hijack()
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		defer conn.Close()
+		io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: "+protocol+"\r\n\r\n")
+		io.Copy(conn, buffered.Reader)
+	})
+}
+
+func TestUpgradeToOtherProtocols(t *testing.T) {
+	onBothPaths(t, func(t *testing.T, via requestPath) {
+		p := via.startWithConfig(t, Config{}, untimedTable(switchingBackend(t)))
+		for _, c := range []struct{ request, protocol, status string }{
+			{"POST /ts2021", "tailscale-control-protocol", "101"},
+			{"GET /derp", "DERP", "101"},
+			{"GET /", "irc/6.9", "101"},
+			{"GET /?h2c", "DERP", "502"},
+			{"POST /api/v1/_crash", "DERP", "403"},
+			{"DELETE /", "DERP", "200"},
+			{"GET /", "h2c", "200"},
+			{"POST /", "H2C-14", "200"},
+			{"GET /", "HTTP/2.0", "200"},
+			{"GET /", "TLS/1.2", "200"},
+			{"GET /", "SPDY/3.1", "200"},
+			{"GET /", "DERP, h2c", "200"},
+			{"GET /", "DERP/1,h2c", "200"},
+			{"GET /", "DERP h2c", "200"},
+		} {
+			conn := dialProxy(t, p)
+			conn.send(c.request + " HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\nConnection: upgrade\r\nUpgrade: " + c.protocol + "\r\n\r\n")
+			header := conn.readHeader()
+			if !strings.HasPrefix(header, "HTTP/1.1 "+c.status) {
+				t.Errorf("%s with Upgrade: %s: response = %q, want status %s", c.request, c.protocol, header, c.status)
+			} else if c.status == "101" {
+				conn.send("ping")
+				if !strings.Contains(header, "Upgrade: "+c.protocol+"\r\n") || !conn.expect("ping") {
+					t.Errorf("%s: no tunnel after %q", c.protocol, header)
+				}
+			}
+			conn.Close()
+		}
+	})
+}
+
+func FuzzUpgradeAllowed(f *testing.F) {
+	for _, seed := range []string{"DERP", "a/1", "a, h2c", "a/1;h2c", "H2C", "/", ""} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, protocol string) {
+		if upgradeAllowed("GET", protocol) &&
+			(protocol == "" || strings.ContainsAny(protocol, ",; \t\r\n\"") || strings.HasPrefix(strings.ToLower(protocol), "h2")) {
+			t.Errorf("Upgrade: %q is allowed", protocol)
+		}
+	})
+}
+
+// webSocketEchoRow returns a row that echoes messages and reports on closed how the connection
+// ended. The message "leave" makes it close first.
+func webSocketEchoRow(t *testing.T, closed chan<- error) Row {
+	return startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+		c, err := websocket.Accept(w, r, nil)
+		if err != nil {
+			closed <- err
+			return
+		}
+		defer c.CloseNow()
+		c.SetReadLimit(1 << 20)
+		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
+		defer cancel()
+		for {
+			kind, b, err := c.Read(ctx)
+			switch {
+			case err != nil:
+				closed <- err
+				return
+			case string(b) == "leave":
+				closed <- c.Close(4001, "the row leaves")
+				return
+			}
+			if err := c.Write(ctx, kind, b); err != nil {
+				closed <- err
+				return
+			}
+		}
+	})
+}
+
+// TestWebSocketSession uses a real client and server. It covers text, binary, ping, and a close
+// from either side with its code and reason.
+func TestWebSocketSession(t *testing.T) {
+	onBothPaths(t, func(t *testing.T, via requestPath) {
+		closed := make(chan error, 1)
+		p := via.startWithConfig(t, Config{}, untimedTable(webSocketEchoRow(t, closed)))
+		runWebSocketSession(t, strings.Replace(p.url, "http", "ws", 1), closed)
+	})
+	t.Run("tls", func(t *testing.T) {
+		closed := make(chan error, 1)
+		addr := startTLS(t, t.TempDir(), untimedTable(webSocketEchoRow(t, closed)))
+		runWebSocketSession(t, "wss://"+addr, closed)
+	})
+}
+
+func runWebSocketSession(t *testing.T, url string, closed <-chan error) {
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	defer cancel()
+	tr := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
+	defer tr.CloseIdleConnections()
+	dial := func() *websocket.Conn {
+		c, _, err := websocket.Dial(ctx, url+"/ws", &websocket.DialOptions{HTTPClient: &http.Client{Transport: tr}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { c.CloseNow() })
+		c.SetReadLimit(1 << 20)
+		return c
+	}
+	c := dial()
+	for kind, message := range map[websocket.MessageType][]byte{
+		websocket.MessageText: []byte("hello"), websocket.MessageBinary: randomBytes(300_000),
+	} {
+		if err := c.Write(ctx, kind, message); err != nil {
+			t.Fatal(err)
+		}
+		if k, b, err := c.Read(ctx); err != nil || k != kind || !bytes.Equal(b, message) {
+			t.Fatalf("%v of %d bytes came back as %v of %d, %v", kind, len(message), k, len(b), err)
+		}
+	}
+	reading := make(chan error, 1)
+	go func() {
+		_, _, err := c.Read(ctx)
+		reading <- err
+	}()
+	if err := c.Ping(ctx); err != nil {
+		t.Errorf("ping: %v", err)
+	}
+	if err := c.Write(ctx, websocket.MessageText, []byte("leave")); err != nil {
+		t.Fatal(err)
+	}
+	var e websocket.CloseError
+	if err := await(t, reading, "the row's close"); !errors.As(err, &e) || e.Code != 4001 || e.Reason != "the row leaves" {
+		t.Errorf("close from the row = %v, want code 4001 with its reason", err)
+	}
+	if err := await(t, closed, "the row to finish"); err != nil {
+		t.Errorf("the row closes: %v", err)
+	}
+	c = dial()
+	if err := c.Close(4002, "the client leaves"); err != nil {
+		t.Errorf("the client closes: %v", err)
+	}
+	if err := await(t, closed, "the row to finish"); !errors.As(err, &e) || e.Code != 4002 || e.Reason != "the client leaves" {
+		t.Errorf("close from the client = %v, want code 4002 with its reason", err)
+	}
+}
+
+// TestWebSocketHoldsItsRow checks that a draining row stays claimed while a WebSocket is open, and
+// gets no other requests.
+func TestWebSocketHoldsItsRow(t *testing.T) { onBothPaths(t, testWebSocketHoldsItsRow) }
+
+func testWebSocketHoldsItsRow(t *testing.T, via requestPath) {
+	closed := make(chan error, 1)
+	row := webSocketEchoRow(t, closed)
+	p := via.startWithConfig(t, Config{}, untimedTable(row))
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	defer cancel()
+	c, _, err := websocket.Dial(ctx, strings.Replace(p.url, "http", "ws", 1)+"/ws", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.CloseNow()
+	row.Draining = true
+	p.SetTable(untimedTable(row, startBackend(t, 2, nil)))
+	for _, want := range []string{"a", "b", "c"} {
+		if _, body := doRequest(t, "GET", p.url+"/", ""); body != "2" {
+			t.Errorf("served by row %s, want 2", body)
+		}
+		if err := c.Write(ctx, websocket.MessageText, []byte(want)); err != nil {
+			t.Fatal(err)
+		}
+		if _, b, err := c.Read(ctx); err != nil || string(b) != want {
+			t.Fatalf("unexpected data %q, %v", b, err)
+		}
+		if load := p.InFlight(); !slices.Contains(load, RowLoad{"acts", 1, 1, 1}) {
+			t.Errorf("in flight = %+v, want the WebSocket on row 1", load)
+		}
+	}
+	if err := c.Close(websocket.StatusNormalClosure, ""); err != nil {
+		t.Error(err)
+	}
+	await(t, closed, "the row to finish")
+	testutil.WaitFor(t, "the row is released", func() bool { return len(p.InFlight()) == 0 })
 }

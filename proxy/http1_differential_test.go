@@ -1,0 +1,417 @@
+package proxy
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// These tests compare the native path with net/http in both directions. Input that one accepts and
+// the other rejects or parses differently must be listed in knownDifferences. Any other
+// difference fails the test that found it.
+
+// comparison holds the results of both parsers for the same input. An error means rejection.
+type comparison struct {
+	in                      []byte
+	nativeErr, referenceErr error
+	native, reference       parsedMessage // valid if both accepted the input
+}
+
+// parsedMessage is what a parser understood of a request, response or body.
+type parsedMessage struct {
+	method, target, path, host, fields string
+	expect                             bool // the body waits for 100 Continue
+	code                               int
+	length                             int64 // -1 if not declared
+	chunked                            bool
+	body                               string
+	rest                               int // bytes after the body
+}
+
+func (c *comparison) agree() bool {
+	if c.nativeErr != nil || c.referenceErr != nil {
+		return c.nativeErr != nil && c.referenceErr != nil
+	}
+	return c.native == c.reference
+}
+
+// requireExplained fails the test unless both parsers agree or the difference is known.
+func (c *comparison) requireExplained(t *testing.T, kind differenceKind) {
+	t.Helper()
+	if c.agree() || c.isKnown(kind, knownDifferences) {
+		return
+	}
+	t.Fatalf("%s %q\nnative: %+v, %v\nnet/http: %+v, %v\nno known difference explains that",
+		kind, c.in, c.native, c.nativeErr, c.reference, c.referenceErr)
+}
+
+// isKnown reports whether one entry of list explains a rejection, or several together explain the
+// different results.
+func (c *comparison) isKnown(kind differenceKind, list []knownDifference) bool {
+	native, reference := c.native, c.reference
+	for i := range list {
+		switch d := &list[i]; {
+		case !d.appliesTo(kind):
+		case d.matches != nil && d.matches(c):
+			return true
+		case d.normalize != nil:
+			d.normalize(&native, &reference)
+		}
+	}
+	return c.nativeErr == nil && c.referenceErr == nil && native == reference
+}
+
+// newCatchAllProxy returns a proxy that routes every path to one service. It is not started.
+func newCatchAllProxy(reference bool) *Proxy {
+	p := New(Config{Node: "n1", NetHTTP: reference, Hold: time.Millisecond}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
+	p.SetTable(Table{Index: 1, Services: []Service{{Name: "acts", Routes: []string{"/"}, Mode: "leased", ExposeInternal: true}}})
+	return p
+}
+
+// errIncompleteHeader means that the native path would wait for more input.
+var errIncompleteHeader = errors.New("the header is incomplete")
+
+// parseNative parses a request header as the native path does.
+func parseNative(p *Proxy, b []byte) (end int, msg parsedMessage, err error) {
+	if end, _, err = scanHeader(b, 0); err == nil && end == 0 {
+		err = errIncompleteHeader
+	}
+	var r request
+	if err == nil {
+		err = r.parse(b[:end], false)
+	}
+	if err != nil {
+		return 0, msg, err
+	}
+	var t requestState
+	if err := t.begin(p, "", r.method, unsafeString(r.host), r.path, time.Now(), nil); err != nil {
+		return 0, msg, err
+	}
+	length := max(r.length, 0)
+	if r.chunked {
+		length = -1
+	}
+	return end, parsedMessage{
+		method: r.method, target: string(r.target), path: r.path, host: string(r.host), length: length,
+		chunked: r.chunked, expect: r.expect && !r.hasNoBody(),
+	}, nil
+}
+
+// parseReference parses a request header as the net/http path does.
+func parseReference(p *Proxy, b []byte) (msg parsedMessage, err error) {
+	err = errors.New("the handler was not called")
+	called := false
+	l := newMemListener()
+	s := &http.Server{MaxHeaderBytes: p.cfg.MaxHeaderBytes, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if called {
+			return
+		}
+		called = true
+		x := &httpExchange{proxy: p}
+		if err = x.admit(r); err == nil {
+			expect := r.Header.Get("Expect") != "" && r.ContentLength != 0 && r.ProtoMinor == 1
+			msg = parsedMessage{
+				method: r.Method, target: r.URL.RequestURI(), path: x.state.path, host: r.Host, length: r.ContentLength,
+				chunked: len(r.TransferEncoding) > 0, expect: expect,
+			}
+		}
+	})}
+	ended := make(chan struct{})
+	go func() { defer close(ended); s.Serve(l) }()
+	out, serr := l.serve(net.IPv4(127, 0, 0, 1), b)
+	s.Close()
+	<-ended
+	if serr != nil {
+		return msg, serr
+	}
+	if !called {
+		line, _, _ := bytes.Cut(out, []byte("\r\n"))
+		err = fmt.Errorf("%w: %s", err, line)
+	}
+	return msg, err
+}
+
+// compareRequest compares both parsers on a request header.
+func compareRequest(p *Proxy, b []byte) *comparison {
+	end, msg, err := parseNative(p, b)
+	v := &comparison{in: b, nativeErr: err, native: msg}
+	if err == nil {
+		v.in = b[:end]
+	}
+	v.reference, v.referenceErr = parseReference(p, v.in)
+	return v
+}
+
+// compareResponse compares both parsers on the header of a response to GET.
+func compareResponse(b []byte) *comparison {
+	v := &comparison{in: b}
+	var end int
+	var a response
+	if end, _ = scanResponseHeader(b, 0); end == 0 {
+		v.nativeErr = errIncompleteHeader
+	}
+	if v.nativeErr == nil {
+		v.in = b[:end]
+		v.nativeErr = a.parse(v.in)
+	}
+	if v.nativeErr == nil {
+		v.native = parsedMessage{code: a.code, length: a.length, chunked: a.chunked}
+		if a.hasNoBody(http.MethodGet) {
+			v.native = parsedMessage{code: a.code}
+		}
+	}
+	got, err := http.ReadResponse(bufio.NewReader(bytes.NewReader(v.in)), &http.Request{Method: http.MethodGet})
+	if v.referenceErr = err; err == nil {
+		v.reference = parsedMessage{code: got.StatusCode, length: got.ContentLength, chunked: len(got.TransferEncoding) > 0}
+		if got.Body == http.NoBody {
+			v.reference = parsedMessage{code: got.StatusCode}
+		}
+	}
+	return v
+}
+
+// compareChunks compares both parsers on a chunked body and its trailers, including where it ends.
+func compareChunks(b []byte) *comparison {
+	v := &comparison{in: b}
+	body, _, rest, err := decodeAll(b, len(b))
+	if v.nativeErr = err; err == nil {
+		v.native = parsedMessage{body: string(body), rest: rest}
+	}
+	r := bufio.NewReader(io.MultiReader(bytes.NewReader([]byte("POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n")), bytes.NewReader(b)))
+	req, err := http.ReadRequest(r)
+	if err == nil {
+		body, err = io.ReadAll(req.Body)
+	}
+	if v.referenceErr = err; err == nil {
+		rest, err := io.ReadAll(r)
+		v.reference, v.referenceErr = parsedMessage{body: string(body), rest: len(rest)}, err
+	}
+	return v
+}
+
+var untrustedPeer = peerInfo{ip: "192.0.2.1", forwarded: forwardedFor(netip.MustParseAddr("192.0.2.1")), scheme: "http"}
+
+// TestKnownDifferencesReproduce checks that each example shows its difference, and that the listed
+// side is the one that rejects.
+func TestKnownDifferencesReproduce(t *testing.T) {
+	p, pair := newCatchAllProxy(false), newProxyPair(t)
+	seen := map[string]bool{}
+	for _, d := range knownDifferences {
+		t.Run(d.name, func(t *testing.T) {
+			if seen[d.name] {
+				t.Error("listed twice")
+			}
+			seen[d.name] = true
+			var v *comparison
+			switch d.kind {
+			case kindRequest:
+				v = compareRequest(p, []byte(d.example))
+			case kindResponse:
+				v = compareResponse([]byte(d.example))
+			case kindChunkedBody:
+				v = compareChunks([]byte(d.example))
+			case kindExchange:
+				vs := pair.compare(t, []byte(d.example))
+				if len(vs) != 1 {
+					t.Fatalf("%q shows %d differences, want 1", d.example, len(vs))
+				}
+				v = vs[0]
+			}
+			if v.agree() || !v.isKnown(d.kind, []knownDifference{d}) {
+				t.Fatalf("%q does not show this difference: %+v", d.example, v)
+			}
+			if got := v.stricter(); got != d.stricter {
+				t.Errorf("%q: got %q, want %q (%v, %v)", d.example, got, d.stricter, v.nativeErr, v.referenceErr)
+			}
+		})
+	}
+}
+
+func (c *comparison) stricter() stricterSide {
+	switch {
+	case c.nativeErr != nil:
+		return nativeRejects
+	case c.referenceErr != nil:
+		return netHTTPRejects
+	}
+	return bothAccept
+}
+
+// differenceKind is the kind of message that a difference applies to.
+type differenceKind string
+
+const (
+	kindRequest     differenceKind = "Requests"
+	kindChunkedBody differenceKind = "Chunked bodies"
+	kindResponse    differenceKind = "Responses"
+	kindExchange    differenceKind = "Connections"
+)
+
+// stricterSide says which implementation rejects the input.
+type stricterSide string
+
+const (
+	nativeRejects  stricterSide = "orch rejects"
+	netHTTPRejects stricterSide = "only net/http rejects"
+	bothAccept     stricterSide = "both accept" // but parse it differently
+)
+
+// knownDifference is an intended difference from net/http. docs/reference/http.md explains it under its name,
+// below the heading for its kind and side.
+type knownDifference struct {
+	kind      differenceKind
+	name      string
+	stricter  stricterSide
+	example   string
+	matches   func(*comparison) bool                 // reports whether this difference explains a rejection
+	normalize func(native, reference *parsedMessage) // removes this difference from two accepted results
+}
+
+// appliesTo reports whether the difference can occur in a comparison of the given kind. A request
+// that net/http rejects is also rejected as part of a whole exchange.
+func (d *knownDifference) appliesTo(kind differenceKind) bool {
+	return d.kind == kind || kind == kindExchange && d.kind == kindRequest && d.stricter == netHTTPRejects
+}
+
+const requestTail = " HTTP/1.1\r\nHost: h\r\n\r\n"
+
+var knownDifferences = []knownDifference{
+	{kindRequest, "bare LF line ending", nativeRejects, "GET / HTTP/1.1\nHost: h\n\n", rejectedByNative(errLineEnding), nil},
+	{kindRequest, "obsolete line folding", nativeRejects, "GET / HTTP/1.1\r\nHost: h\r\nX: a\r\n b\r\n\r\n", rejectedByNative(nil, `\n[ \t]`), nil},
+	{kindRequest, "both Content-Length and Transfer-Encoding", nativeRejects, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByNative(errBothLengths), nil},
+	{kindRequest, "chunked encoding in HTTP/1.0", nativeRejects, "POST / HTTP/1.0\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByNative(errTransferEncoding, `HTTP/1\.0\r\n`), nil},
+	{kindRequest, "Content-Length with more than 18 digits", nativeRejects, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 0000000000000000005\r\n\r\n", rejectedByNative(errContentLength, `(?i)\ncontent-length:[ \t]*[0-9]{19,}`), nil},
+	{kindRequest, "version other than 1.0 and 1.1", nativeRejects, "GET / HTTP/1.2\r\nHost: h\r\n\r\n", rejectedByNative(errVersion, ` HTTP/1\.[2-9]\r\n`), nil},
+	{kindRequest, "fragment in the target", nativeRejects, "GET /a#b" + requestTail, rejectedByNative(errTarget, `^\S+ \S*#`), nil},
+	{kindRequest, "non-ASCII bytes in the query", bothAccept, "GET /?\xc3\xa9" + requestTail, nil, normalizeNonASCII},
+	{kindRequest, "target with another scheme", nativeRejects, "GET ftp://h/" + requestTail, rejectedByNative(errTarget, `^\S+ [A-Za-z][A-Za-z0-9+.-]*:`), nil},
+	{kindRequest, "absolute target with a query and no path", nativeRejects, "GET http://h?x" + requestTail, rejectedByNative(errTarget, `^\S+ (?i:http)://[^/ ]*\?`), nil},
+	{kindRequest, "absolute target that disagrees with Host", nativeRejects, "GET http://other/" + requestTail, rejectedByNative(errHost, `^\S+ (?i:http)://`), nil},
+	{kindRequest, "malformed Host", nativeRejects, "GET / HTTP/1.1\r\nHost: a:b\r\n\r\n", rejectedByNative(errHost, `(?i)\nhost:[^\r]*[^\r]`), nil},
+	{kindRequest, "expectation other than 100-continue", nativeRejects, "POST / HTTP/1.1\r\nHost: h\r\nExpect: 100-continue, x\r\nContent-Length: 3\r\n\r\n", rejectedByNative(errExpect), nil},
+	{kindRequest, "too many header fields", nativeRejects, "GET / HTTP/1.1\r\nHost: h\r\n" + strings.Repeat("X: y\r\n", maxHeaderFields) + "\r\n", rejectedByNative(errTooManyFields), nil},
+	{kindRequest, "more than 64 Connection options", nativeRejects, "GET / HTTP/1.1\r\nHost: h\r\nConnection: " + strings.Repeat("a,", 65) + "\r\n\r\n", rejectedByNative(errTooManyOptions), nil},
+	{kindRequest, "target too long", nativeRejects, "GET /" + strings.Repeat("x", maxTargetBytes) + requestTail, rejectedByNative(errTargetTooLong), nil},
+	{kindRequest, "unescaped special characters in the target", bothAccept, "GET /{" + requestTail, nil, normalizeEscapes},
+	{kindRequest, "absolute target and Host that differ in case", bothAccept, "GET http://H/" + requestTail, nil, func(native, reference *parsedMessage) {
+		reference.host = strings.ToLower(reference.host)
+		native.host = strings.ToLower(native.host)
+	}},
+
+	{kindRequest, "percent-encoding in the host of an absolute target", netHTTPRejects, "GET http://%68/ HTTP/1.1\r\nHost: %68\r\n\r\n", rejectedByNetHTTP(`(?m)^\S+ (?i:http)://[^/ ]*%`), nil},
+	{kindRequest, "equal Content-Length values spelled differently", netHTTPRejects, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\nContent-Length: 05\r\n\r\n", rejectedByNetHTTP(`(?is)\ncontent-length:.*\ncontent-length:`, `(?i)\ncontent-length:[ \t]*0[0-9]`), nil},
+
+	{kindChunkedBody, "space after the chunk size", nativeRejects, "5 \r\nhello\r\n0\r\n\r\n", rejectedByNative(errChunk, `[0-9A-Fa-f][ \t]+[\r;]`), nil},
+	{kindChunkedBody, "control characters in a chunk extension", nativeRejects, "5;\x01\r\nhello\r\n0\r\n\r\n", rejectedByNative(errChunk, `;[^\n]*[\x00-\x08\x0b-\x1f\x7f]`), nil},
+	{kindChunkedBody, "unterminated quoted chunk extension", nativeRejects, "5;a=\"b\r\nhello\r\n0\r\n\r\n", rejectedByNative(errChunk, `;[^\n]*"`), nil},
+	{kindChunkedBody, "chunk extension too long", nativeRejects, "5;" + strings.Repeat("x", maxChunkLine) + "\r\nhello\r\n0\r\n\r\n", rejectedByNative(errChunk, `;[^\n]{200}`), nil},
+	{kindChunkedBody, "bare LF line ending in a trailer", nativeRejects, "0\r\nX: y\n\r\n\r\n", rejectedByNative(errChunk, `[^\r]\n`), nil},
+	{kindChunkedBody, "space in a trailer name", nativeRejects, "0\r\nX : y\r\n\r\n", rejectedByNative(errChunk, `\n[^\n: ]+ [^\n:]*:`), nil},
+	{kindChunkedBody, "obsolete line folding in a trailer", nativeRejects, "0\r\nX: y\r\n z\r\n\r\n", rejectedByNative(errChunk, `\n[ \t]`), nil},
+
+	{kindResponse, "both Content-Length and Transfer-Encoding in a response", nativeRejects, "HTTP/1.1 200 OK\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByNative(nil, `(?i)\ncontent-length:`, `(?i)\ntransfer-encoding:`), nil},
+	{kindResponse, "chunked encoding in an HTTP/1.0 response", nativeRejects, "HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByNative(nil, `^HTTP/1\.0`, `(?i)\ntransfer-encoding:`), nil},
+	{kindResponse, "response version other than 1.0 and 1.1", nativeRejects, "HTTP/1.7 200 OK\r\n\r\n", rejectedByNative(nil, `^HTTP/([^1]\.|1\.[^01])`), nil},
+	{kindResponse, "invalid status code", nativeRejects, "HTTP/1.1 099 X\r\n\r\n", rejectedByNative(nil, `^HTTP/1\.[01] *[0+-]`), nil},
+	{kindResponse, "response Content-Length with more than 18 digits", nativeRejects, "HTTP/1.1 200 OK\r\nContent-Length: 0000000000000000005\r\n\r\n", rejectedByNative(nil, `(?i)\ncontent-length:[ \t]*[0-9]{19,}`), nil},
+	{kindResponse, "framing header listed in Connection", nativeRejects, "HTTP/1.1 200 OK\r\nConnection: content-length\r\nContent-Length: 5\r\n\r\n", rejectedByNative(nil, `(?i)\nconnection:`), nil},
+	{kindResponse, "more than 64 Connection options in a response", nativeRejects, "HTTP/1.1 200 OK\r\nConnection: " + strings.Repeat("a,", 65) + "\r\nContent-Length: 0\r\n\r\n", rejectedByNative(nil, `(?i)\nconnection:[^\n]*(,[^\n]*){64}`), nil},
+	{kindResponse, "equal response Content-Length values spelled differently", netHTTPRejects, "HTTP/1.1 200 OK\r\nContent-Length: 5\r\nContent-Length: 05\r\n\r\n", rejectedByNetHTTP(`(?is)\ncontent-length:.*\ncontent-length:`, `(?i)\ncontent-length:[ \t]*0[0-9]`), nil},
+	{kindExchange, "request without Host", bothAccept, "GET / HTTP/1.0\r\n\r\n", nil, func(native, reference *parsedMessage) {
+		if native.host == "" {
+			reference.host = ""
+		}
+	}},
+	{kindExchange, "escaping of the forwarded target", bothAccept, "GET /{ HTTP/1.1\r\nHost: h\r\n\r\n", nil, normalizeEscapes},
+	{kindExchange, "non-ASCII bytes in the forwarded query", bothAccept, "GET /?\xc3\xa9" + requestTail, nil, normalizeNonASCII},
+	{kindExchange, "Host from an absolute target", bothAccept, "GET http://H/ HTTP/1.1\r\nHost: h\r\n\r\n", nil, func(native, reference *parsedMessage) {
+		for _, r := range []*parsedMessage{native, reference} {
+			r.host, r.fields = strings.ToLower(r.host), strings.ToLower(r.fields)
+		}
+	}},
+	{kindExchange, "empty lines before a request", netHTTPRejects, "GET / HTTP/1.1\r\nHost: h\r\n\r\n\r\nGET / HTTP/1.1\r\nHost: h\r\n\r\n", rejectedByNetHTTP(`^\r\n|\r\n\r\n\r\n|[^\n]\r\n[!-~]+ \S+ HTTP/1\.[01]\r\n`), nil},
+	{kindResponse, "too many response header fields", nativeRejects, "HTTP/1.1 200 OK\r\n" + strings.Repeat("X: y\r\n", maxResponseFields+1) + "\r\n", rejectedByNative(errResponseTooLarge), nil},
+	{kindResponse, "malformed framing header", nativeRejects, "HTTP/1.1 200 OK\r\nContent-Length : 0\r\n\r\n", rejectedByNative(errResponseFraming, `(?i)content-length|transfer-encoding`), nil},
+	{kindResponse, "malformed status line", netHTTPRejects, "HTTP/1.1 200OK\r\n\r\n", rejectedByNetHTTP(`^HTTP/1\.[01] [ \t]*[0-9]{3}[^ 0-9]`), nil},
+	{kindResponse, "invalid framing without a body", netHTTPRejects, "HTTP/1.1 204 No Content\r\nContent-Length: -1\r\n\r\n", rejectedByNetHTTP(`^HTTP/1\.[01] +(1..|204|304)`, `(?i)content-length|transfer-encoding`), nil},
+	{kindResponse, "malformed header line", netHTTPRejects, "HTTP/1.1 200 OK\r\nX: a\x01\r\nno colon\r\n\r\n", rejectedByNetHTTP(`[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]|\r[^\n]|\n[ \t]|\n[^:\r\n]+\r?\n|\n:|\n[^:\n]*[^-!#$%&'*+.^_\x60|~0-9A-Za-z:\n][^:\n]*:|^HTTP/1\.[01] +\t`), nil},
+}
+
+// rejectedByNative matches input that contains every pattern, that net/http accepts, and that the
+// native path rejects with err, or with any error if err is nil.
+func rejectedByNative(err error, patterns ...string) func(*comparison) bool {
+	matches := matchesAll(patterns)
+	return func(v *comparison) bool {
+		return v.nativeErr != nil && (err == nil || errors.Is(v.nativeErr, err)) && v.referenceErr == nil && matches(v.in)
+	}
+}
+
+// rejectedByNetHTTP matches input that contains every pattern and that only net/http rejects.
+func rejectedByNetHTTP(patterns ...string) func(*comparison) bool {
+	matches := matchesAll(patterns)
+	return func(v *comparison) bool { return v.nativeErr == nil && v.referenceErr != nil && matches(v.in) }
+}
+
+func matchesAll(patterns []string) func([]byte) bool {
+	var all []*regexp.Regexp
+	for _, p := range patterns {
+		all = append(all, regexp.MustCompile(p))
+	}
+	return func(b []byte) bool {
+		return !slices.ContainsFunc(all, func(p *regexp.Regexp) bool { return !p.Match(b) })
+	}
+}
+
+// normalizeEscapes escapes the native target as net/url would.
+func normalizeEscapes(native, reference *parsedMessage) {
+	if url, err := url.ParseRequestURI(native.target); err == nil {
+		native.target = url.RequestURI()
+	}
+}
+
+// normalizeNonASCII escapes the query of net/http's target, which keeps it as it is.
+func normalizeNonASCII(_, reference *parsedMessage) {
+	reference.target = string(escapeTarget([]byte(reference.target)))
+}
+
+// TestKnownDifferencesAreDocumented checks that docs/reference/http.md explains exactly the listed
+// differences.
+func TestKnownDifferencesAreDocumented(t *testing.T) {
+	page, err := os.ReadFile("../docs/reference/http.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	written := map[string]string{}
+	heading := ""
+	for _, m := range regexp.MustCompile(`(?m)^#+ (.*)$|^- \*([^*]+)\*: \S.{8,}$`).FindAllSubmatch(page, -1) {
+		if m[2] == nil {
+			heading = string(m[1])
+			continue
+		}
+		written[string(m[2])] = heading
+	}
+	if n := bytes.Count(page, []byte("\n- *")); n != len(written) {
+		t.Errorf("only %d of %d entries have a unique name and a reason", len(written), n)
+	}
+	for _, d := range knownDifferences {
+		if want := string(d.kind) + " that " + string(d.stricter); written[d.name] != want {
+			t.Errorf("%q is documented under %q, want %q", d.name, written[d.name], want)
+		}
+		delete(written, d.name)
+	}
+	for name := range written {
+		t.Errorf("%q is documented but not in knownDifferences", name)
+	}
+}
