@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/agent/api/server"
 	"orch/agent/cluster"
 	"orch/agent/cluster/auth"
 	"orch/agent/cluster/datadir"
@@ -330,9 +331,9 @@ func (n *Node) wireProcess() {
 }
 
 // newAPIServer returns the API server, with each group of routes connected to its component.
-func (n *Node) newAPIServer() *api.Server {
+func (n *Node) newAPIServer() *server.Server {
 	m, relay := n.member, routing.PortRelay(n.proxy)
-	backend := api.Backend{
+	backend := server.Backend{
 		State: m.Views, Proposer: m.Proposer, Upgrader: m.Proposer,
 		Joiner: m.Joiner, Nodes: m.Leaver, Quorum: m.Quorum, Recoverer: m.Recoverer, Reboots: n.reboots,
 		Locator: m.Locator, Lag: m.Peers,
@@ -349,7 +350,7 @@ func (n *Node) newAPIServer() *api.Server {
 		Exports: n.recovery, LogSearch: n.history, Audit: n.audit, Forwarder: &routing.Forwarder{Self: n.cfg.NodeID, Peers: m.Peers, Dial: n.network.Tunnel.Dial},
 	}
 
-	return api.New(backend, n.log, api.WithIdentify(m.Auth.Identify), api.WithConnContext(auth.WithSocketUser))
+	return server.New(backend, n.log, server.WithIdentify(m.Auth.Identify), server.WithConnContext(auth.WithSocketUser))
 }
 
 // longestDrain returns how long every open connection may last after a handover.

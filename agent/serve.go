@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"orch/agent/api"
+	"orch/agent/api/server"
 	"orch/agent/cluster/auth"
 	"orch/agent/host/handover"
 	"orch/agent/network"
@@ -145,11 +146,11 @@ func (n *Node) serveMetrics(ctx context.Context, l net.Listener) error {
 
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(n.cfg.Registry, promhttp.HandlerOpts{}))
-	mux.Handle("GET /", api.DashboardHandler(n.member.Views, n.status, n.status))
-	mux.Handle("GET /-/", api.HealthHandler(n.status))
+	mux.Handle("GET /", server.DashboardHandler(n.member.Views, n.status, n.status))
+	mux.Handle("GET /-/", server.HealthHandler(n.status))
 
 	s := &http.Server{
-		Handler: api.RequireDirectHost(mux), ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 10 * time.Second,
+		Handler: server.RequireDirectHost(mux), ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 10 * time.Second,
 		WriteTimeout: 30 * time.Second,
 	}
 	stop := context.AfterFunc(ctx, func() { s.Close() })
@@ -162,7 +163,7 @@ func (n *Node) serveMetrics(ctx context.Context, l net.Listener) error {
 	return nil
 }
 
-// portOpener implements api.PortOpener.
+// portOpener implements server.PortOpener.
 type portOpener struct{ node *Node }
 
 func (o portOpener) OpenPorts(ctx context.Context, id string) error {

@@ -1,12 +1,9 @@
 package api
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
 	"time"
 )
@@ -69,65 +66,10 @@ type AuditQuery struct {
 	Scope map[string]uint64
 }
 
-// Auditor keeps this node's audit log, and reads those of all nodes.
-type Auditor interface {
-	// Record stores an entry. It replaces a running one with the same ID.
-	Record(e AuditEntry)
-	// Search emits the entries of all nodes, oldest first.
-	Search(ctx context.Context, q AuditQuery, emit func(AuditEntry) error) error
-	// SearchNode does the same for this node.
-	SearchNode(ctx context.Context, q AuditQuery, emit func(AuditEntry) error) error
-}
-
 // Validate returns the first fault of the query, or nil.
 func (q AuditQuery) Validate() error {
 	// The limits are those of a search of logs.
 	return LogSearch{Project: "any", Grep: q.Grep, Tail: q.Tail}.Validate()
-}
-
-var auditRoutes = []route{
-	{"GET /v1/audit", serveAudit((*Server).searchAuditInScope), admin, checkedByHandler, read("audit")},
-	nodeRoute("GET /v1/node/audit", serveAudit((*Server).searchNodeAudit)),
-}
-
-func serveAudit(search func(*Server, *http.Request, AuditQuery, func(AuditEntry) error) error) routeHandler {
-	return func(s *Server, w http.ResponseWriter, r *http.Request) {
-		v := r.URL.Query()
-		q := AuditQuery{User: v.Get("user"), Project: v.Get("project"), Grep: v.Get("grep")}
-		var errs [3]error
-		q.Tail, errs[0] = queryInt(r, "tail")
-		q.Since, errs[1] = queryTime(r, "since")
-		q.Until, errs[2] = queryTime(r, "until")
-		if err := cmp.Or(errors.Join(errs[:]...), q.Validate()); err != nil {
-			writeError(w, err)
-		} else if s.backend.Audit == nil {
-			http.NotFound(w, r)
-		} else {
-			streamJSON(w, func(emit func(AuditEntry) error) error { return search(s, r, q, emit) })
-		}
-	}
-}
-
-func (s *Server) searchNodeAudit(r *http.Request, q AuditQuery, emit func(AuditEntry) error) error {
-	if err := json.Unmarshal([]byte(r.URL.Query().Get("scope")), &q.Scope); err != nil {
-		return fmt.Errorf("%w: invalid scope: %w", ErrBadRequest, err)
-	}
-	return s.backend.Audit.SearchNode(r.Context(), q, emit)
-}
-
-func (s *Server) searchAuditInScope(r *http.Request, q AuditQuery, emit func(AuditEntry) error) error {
-	if s.scope != nil {
-		s.backend.Proposer.CatchUp(r.Context())
-		a := s.scope.access()
-		if err := a.CheckProject(q.Project); err != nil && q.Project != "" {
-			return err
-		}
-		q.Scope = map[string]uint64{}
-		for _, p := range a.Projects() {
-			q.Scope[p.Name] = p.Created
-		}
-	}
-	return s.backend.Audit.Search(r.Context(), q, emit)
 }
 
 func (q AuditQuery) values() url.Values {

@@ -80,13 +80,6 @@ func recordResponse(ctx context.Context, response http.Header) {
 	}
 }
 
-// recordEffects lets each response report whether its request has changed the state.
-func recordEffects(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		next.ServeHTTP(w, r.WithContext(WithEffectRecorder(r.Context(), w.Header())))
-	})
-}
-
 // SetChangedHeader reports the effect of a request so far. Only the handler's goroutine may call it.
 func SetChangedHeader(ctx context.Context) {
 	r, ok := ctx.Value(effectKey{}).(*effectRecorder)

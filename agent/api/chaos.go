@@ -2,11 +2,8 @@ package api
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"slices"
-	"strings"
-	"time"
 )
 
 // Fault is a kind of failure that can be injected to measure its impact.
@@ -61,44 +58,6 @@ func (r ChaosRequest) Check() error {
 		return BadRequestf("invalid pause of %d ms: expected 1 to %d", r.PauseMS, MaxPause)
 	}
 	return nil
-}
-
-// JoinOr formats words as "a, b or c".
-func JoinOr[T ~string](words []T) string {
-	var out strings.Builder
-	for i, w := range words {
-		switch {
-		case i > 0 && i == len(words)-1:
-			out.WriteString(" or ")
-		case i > 0:
-			out.WriteString(", ")
-		}
-		out.WriteString(string(w))
-	}
-	return out.String()
-}
-
-var chaosRoutes = []route{
-	{"POST /v1/chaos", withBody((*Server).chaos),
-		adminOrNode, denied, action("chaos", "service", "fault").unless(dryInBody)},
-}
-
-func (s *Server) chaos(w http.ResponseWriter, r *http.Request, o ChaosRequest) {
-	err := o.Check()
-	if err == nil && o.Local && s.identify(r).Node == "" {
-		err = fmt.Errorf("%w: local is reserved for requests between nodes: omit it", ErrBadRequest)
-	}
-	if err != nil {
-		writeError(w, err)
-		return
-	}
-	// A pause can be longer than the server's read timeout.
-	if err := http.NewResponseController(w).SetReadDeadline(time.Time{}); err != nil {
-		writeError(w, err)
-		return
-	}
-	t, err := s.backend.Faults.Chaos(r.Context(), o, s.callerName(r))
-	reply(w, t, err)
 }
 
 // Chaos injects a fault. For a pause it returns when the pause is over; canceling ctx ends the

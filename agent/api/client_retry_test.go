@@ -191,20 +191,3 @@ func TestSequenceContinuesThroughAnotherNode(t *testing.T) {
 		}
 	})
 }
-
-// A client sends a request again after ErrNoLeader.
-func TestRequestThatIsHalfDoneDoesNotReportNoLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		ctx := WithEffectRecorder(t.Context(), http.Header{})
-		write := func(result error) error {
-			return retry(ctx, idempotent, func(context.Context, bool) error { return result })
-		}
-
-		if err := write(nil); err != nil {
-			t.Fatal(err)
-		}
-		if err := write(ErrNoLeader); !errors.Is(err, ErrUnknown) || errors.Is(err, ErrNoLeader) {
-			t.Errorf("error = %v, want an unknown outcome", err)
-		}
-	})
-}

@@ -1,21 +1,15 @@
-// Package api is the HTTP API of a node, used by orchctl and by other nodes. It defines the JSON
-// that scripts rely on, maps errors to codes and back, and forwards writes to the leader.
+// Package api is the contract of a node's HTTP API: the JSON that scripts rely on, the errors with their codes, and
+// the Client that orchctl and other nodes use. Package server serves it, and package plan computes its plans.
 //
-// A write is forwarded at most once, every error has the same format and says what to do next, and
-// every body and wait has a limit. The work itself is done by the Backend, and the planning by
-// package plan.
+// A write is forwarded at most once, every error has the same format and says what to do next, and every response
+// that is not a stream has a limit.
 //
-// A request passes through these files:
+// Most files are named for a subject, and have its types and Client methods. The file of the same name in package
+// server has its routes and handlers; wireguard.go is a short example. These files serve all subjects:
 //
-//  1. client.go sends it, and server.go accepts it.
-//  2. routes.go selects its route, which declares a handler and the rules for access, scope and audit.
-//  3. identity.go checks the caller's role. scope_server.go confines a user who is limited to projects.
-//  4. The handler reads a view of the state, or calls the node through the interfaces in backend.go.
-//  5. For a write, retry.go proposes the command, and waits until this node has applied it. On the
-//     leader, proposal_auth.go checks who may propose a forwarded command.
-//  6. errors.go turns an error into a status and a code, and back into an error in the client.
-//  7. audit_record.go records the request, as the route's audit rule says.
-//
-// Most other files hold one feature each, with its routes, handlers and Client methods. labels.go is a
-// short example.
+//   - client.go sends a request, and client_stream.go one with a body of any length.
+//   - client_retry.go repeats requests during an election.
+//   - errors.go turns an error into a status and a code, and back.
+//   - propose.go forwards a command to the leader, and changed.go tracks whether it has changed the state.
+//   - reason_text.go rewords stored texts for display.
 package api

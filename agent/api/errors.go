@@ -116,15 +116,6 @@ var errorCodes = []struct {
 	{"timeout", context.DeadlineExceeded, http.StatusGatewayTimeout, "run 'orchctl status' to see what is not responding, and try again"},
 }
 
-// writeError writes err as a JSON error response.
-func writeError(w http.ResponseWriter, err error) {
-	e, status := EncodeError(err)
-	if errors.Is(err, ErrNoLeader) {
-		w.Header().Set("Retry-After", "1")
-	}
-	writeJSON(w, status, map[string]*Error{"error": e})
-}
-
 // categoryErrors are sentinels that only select an error code. The text after them is a complete
 // sentence, so users are not shown the sentinel's own text.
 var categoryErrors = []error{
@@ -150,12 +141,6 @@ func UserMessage(err error) string {
 // does not pass through UserMessage.
 func BadRequestf(format string, args ...any) error {
 	return &Error{"bad_request", fmt.Sprintf(format, args...)}
-}
-
-// levelError refuses a feature, named in the plural, that needs a higher state level.
-func levelError(v *fsm.State, feature string, level int) error {
-	return fmt.Errorf("%w: %s need state level %d, and the cluster is at level %d: run 'orchctl upgrade' to see what is missing, then 'orchctl upgrade --finish'",
-		fsm.ErrLevel, feature, level, v.AtLevel())
 }
 
 // EncodeError converts err to an error response and its HTTP status.
@@ -185,13 +170,6 @@ func EncodeError(err error) (e *Error, status int) {
 	return e, status
 }
 
-func writeJSON(w http.ResponseWriter, status int, body any) {
-	w.Header().Set("Content-Type", "application/json")
-	w.Header().Set("X-Content-Type-Options", "nosniff")
-	w.WriteHeader(status)
-	json.NewEncoder(w).Encode(body) // fails only if the client has disconnected
-}
-
 // DecodeError parses a response written by writeError.
 func DecodeError(status int, body []byte) error {
 	var b struct {
@@ -204,4 +182,23 @@ func DecodeError(status int, body []byte) error {
 		return fmt.Errorf("the node responded with %d %s: check that it runs this version of orchd", status, http.StatusText(status))
 	}
 	return b.Error
+}
+
+// ErrRegistryAccess means that a tag could not be resolved because the credentials for its registry
+// were rejected or could not be read.
+var ErrRegistryAccess = errors.New("no access to image")
+
+// JoinOr formats words as "a, b or c".
+func JoinOr[T ~string](words []T) string {
+	var out strings.Builder
+	for i, w := range words {
+		switch {
+		case i > 0 && i == len(words)-1:
+			out.WriteString(" or ")
+		case i > 0:
+			out.WriteString(", ")
+		}
+		out.WriteString(string(w))
+	}
+	return out.String()
 }

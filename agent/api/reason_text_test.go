@@ -1,8 +1,6 @@
 package api
 
 import (
-	"fmt"
-	"strings"
 	"testing"
 
 	"orch/fsm"
@@ -74,38 +72,6 @@ func TestEventsAreStoredAsReleasedAndRewordedForDisplay(t *testing.T) {
 		}
 		if shown[step.stored] != step.shown {
 			t.Errorf("%T: stored and shown texts = %q, want %q shown as %q", step.command, shown, step.stored, step.shown)
-		}
-	}
-}
-
-func TestRowReasonsAreRewordedForDisplay(t *testing.T) {
-	const stored, shown = fsm.ReasonCannotRun + "n1: no such image", "cannot run on n1: no such image"
-	for _, format := range []string{
-		"%s", "%s; waiting for a leader", "port 8000 generation 2: %s", "revision 2: web/1 on n1 was not healthy within 30s: %s",
-		"web/1 on n1 keeps crashing: %s", "unless web/1 is healthy by then (%s)", "waiting for web/1 on n1 to become healthy (%s)",
-	} {
-		if got, want := DisplayRowReason(fmt.Sprintf(format, stored)), fmt.Sprintf(format, shown); got != want {
-			t.Errorf("reason = %q, want %q", got, want)
-		}
-	}
-	for reason, want := range map[string]string{
-		"on n1 " + fsm.ReasonNoEngine + "refused": "on n1 the container engine is not responding: refused",
-		"the data of volume db were abandoned":    "the data of volume db was abandoned",
-		"exit code 1: " + stored:                  "exit code 1: " + stored, // written by the container
-	} {
-		if got := DisplayRowReason(reason); got != want {
-			t.Errorf("reason = %q, want %q", got, want)
-		}
-	}
-
-	n, c := startLeader(t)
-	died := fsm.Observe{Node: "n1", Service: "acts", Number: 1, Generation: 1, Phase: fsm.Stopped, Reason: stored}
-	if _, err := n.Propose(t.Context(), died); err != nil {
-		t.Fatal(err)
-	}
-	for _, path := range []string{"/v1/ps", "/v1/events"} {
-		if body, err := c.Get(t.Context(), path); err != nil || !strings.Contains(string(body), shown) {
-			t.Errorf("%s = %s, %v; want %q", path, body, err, shown)
 		}
 	}
 }

@@ -2,33 +2,21 @@ package api
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
-	"slices"
+	"time"
 
 	"orch/agent/api/plan"
-	"orch/agent/api/scope"
-	"orch/agent/api/specfile"
 	"orch/fsm"
 )
 
-func (s *Server) planRollback(w http.ResponseWriter, r *http.Request) {
-	sv, err := s.lookupService(r)
-	to, queryErr := queryInt(r, "to")
-	var p RollbackPlan
-	if err = errors.Join(err, queryErr); err == nil {
-		err = s.checkRollbackImage(r.Context(), sv, uint64(to))
-	}
-	if err == nil {
-		p, err = plan.Rollback(s.view(), sv, uint64(to), specfile.AllowedPrefixes)
-	}
-	if err == nil {
-		err = s.checkScope(r.Context(), func(a scope.Access) error { return a.CheckRollback(sv.Name, p.To) })
-	}
-	reply(w, p, err)
-}
+// Package plan documents the fields of these types.
+type (
+	RolledBack          = plan.RolledBack          // the response to a rollback
+	RollbackPlan        = plan.RollbackPlan        // what a rollback would do
+	ProjectRollbackPlan = plan.ProjectRollbackPlan // what the rollback of a project does
+)
 
 // PlanRollback returns what RollBack would do.
 func (c *Client) PlanRollback(ctx context.Context, service string, to uint64) (p RollbackPlan, err error) {
@@ -36,55 +24,54 @@ func (c *Client) PlanRollback(ctx context.Context, service string, to uint64) (p
 	return p, err
 }
 
-// rollBack rolls a service back to the given revision, or to the previous good one.
-func (s *Server) rollBack(w http.ResponseWriter, r *http.Request) {
-	var body struct {
-		To  uint64 `json:"to"`
-		Why string `json:"why"`
-	}
-
-	sv, err := s.lookupService(r)
-	if err == nil {
-		err = readJSON(w, r, &body)
-	}
-
-	deployment, headerErr := s.deploymentOf(r)
-	if err = errors.Join(err, headerErr); err != nil {
-		writeError(w, err)
-		return
-	}
-
-	result, err := plan.DescribeRollback(s.view(), sv, body.To, specfile.AllowedPrefixes)
-	if err == nil {
-		err = s.checkRollbackImage(r.Context(), sv, result.To)
-	}
-	if err != nil {
-		writeError(w, err)
-		return
-	}
-
-	c := fsm.RollBack{Service: sv.Name, Left: result.Left, To: result.To, By: s.callerName(r), Reason: body.Why,
-		Deployment: deployment}
-	err = s.commit(r.Context(), idempotent, func(ctx context.Context, maybeApplied bool) error {
-		_, err := s.backend.Proposer.Propose(ctx, c)
-		if maybeApplied && errors.Is(err, fsm.ErrStale) {
-			s.backend.Proposer.CatchUp(ctx)
-			now, _ := s.view().Service(sv.Name)
-			if slices.ContainsFunc(now.Revisions, func(r fsm.Revision) bool { return r.Number == c.Left+1 && r.From == c.To }) {
-				return nil // the previous attempt succeeded
-			}
-		}
-		return err
-	})
-	if errors.Is(err, ErrUnknown) { // the usual advice, to repeat the command, could undo this rollback
-		err = fmt.Errorf("%w: service %s may be rolling back to revision %d; check 'orchctl history %[2]s', or repeat the command with --to %[3]d",
-			ErrUnknown, sv.Name, c.To)
-	}
-
-	reply(w, result, err)
-}
-
 // RollBack rolls a service back to a revision; 0 selects the previous good one.
 func (c *Client) RollBack(ctx context.Context, service string, to uint64, why string) (r RolledBack, err error) {
 	return r, c.call(ctx, http.MethodPost, "/v1/services/"+url.PathEscape(service)+"/rollback", map[string]any{"to": to, "why": why}, &r)
 }
+
+// ProjectRollbackRequest is the body of a project's rollback.
+type ProjectRollbackRequest struct {
+	// To is the deployment to return to. Without data, 0 lets the cluster choose.
+	To uint64 `json:"to,omitempty"`
+	// Base, if set, makes the request fail unless that is still the latest deployment.
+	Base uint64 `json:"base,omitempty"`
+	// Atomic undoes the latest deployment, which must be a failed 'apply --atomic'.
+	Atomic bool `json:"atomic,omitempty"`
+	// Volumes chooses among those of the checkpoint, in a rollback with data.
+	Volumes []string `json:"volumes,omitempty"`
+	Why     string   `json:"why,omitempty"`
+	Dry     bool     `json:"dry,omitempty"` // only check and plan
+}
+
+// RollBackProject returns the services of a project to an earlier deployment. They then roll out by themselves.
+func (c *Client) RollBackProject(ctx context.Context, project string,
+	req ProjectRollbackRequest) (p ProjectRollbackPlan, err error) {
+	err = c.call(ctx, http.MethodPost, projectPath(project)+"/rollback", req, &p)
+	return p, err
+}
+
+// RollBackData begins a rollback with data, which continues in the cluster. Deployments shows its progress.
+func (c *Client) RollBackData(ctx context.Context, project string,
+	req ProjectRollbackRequest) (p ProjectRollbackPlan, err error) {
+	err = c.call(ctx, http.MethodPost, projectPath(project)+"/data-rollback", req, &p)
+	return p, err
+}
+
+// RollbackImpairments reports the unfinished rollbacks with data.
+func RollbackImpairments(v *fsm.State) (out []Impairment) {
+	for _, h := range v.Histories {
+		if h.Rollback.InProgress() {
+			d := h.Latest()
+			out = append(out, Impairment{What: RollbackImpairment, Subject: h.Project, Since: time.UnixMilli(d.At),
+				Reason: fmt.Sprintf("project %s is being rolled back to deployment %d with its data: %s",
+					h.Project, d.To, plan.RollbackProgress(v, h.Project)),
+				Meaning: fmt.Sprintf("it accepts no change until then; '%s' waits for that, and '%s' undoes it",
+					v.DataRollbackCommand(h.Project, d.To, d.Volumes),
+					v.DataRollbackCommand(h.Project, d.Undo, d.Volumes))})
+		}
+	}
+	return out
+}
+
+// RollbackImpairment is the Impairment.What whose subject is a project.
+const RollbackImpairment = "rollback"

@@ -10,6 +10,89 @@ import (
 	"orch/fsm/appspec"
 )
 
+// ServiceStatus is a service as `status` shows it.
+type ServiceStatus struct {
+	Name string `json:"name"`
+	// Hosts are the host names that it serves; absent if it serves any host.
+	Hosts []string `json:"hosts,omitempty"`
+	// Private is set if the service is reachable only by service discovery or on its public port.
+	Private          bool   `json:"inside,omitempty"`
+	Desired          int    `json:"desired"`
+	Healthy          int    `json:"healthy"`
+	Min              int    `json:"min"`
+	Max              int    `json:"max"`
+	Turn             uint64 `json:"turn"`
+	RequestsInWindow uint64 `json:"requests_in_window"`
+	ScaleReason      string `json:"scale_reason"`
+	// Scaling explains Desired in one sentence. It is absent for a fixed count.
+	Scaling string `json:"scaling,omitempty"`
+	// Degraded counts responsive containers on dead nodes. They are not included in Healthy.
+	Degraded int `json:"degraded,omitempty"`
+	// Completed is set if its containers have exited with code 0. Desired does not count them.
+	Completed bool `json:"completed,omitempty"`
+	// Rollout is the latest rollout, if it is in progress or has failed.
+	Rollout *Rollout `json:"rollout,omitempty"`
+
+	// Ports are the TCP ports on which every node accepts connections for it.
+	Ports []appspec.PublishedPort `json:"ports,omitempty"`
+
+	Project string `json:"project"`
+	State   State  `json:"state"`
+	Cause   string `json:"cause"` // what is wrong, or what an updating service waits for
+	Image   string `json:"image"`
+	// Ready counts the healthy containers that also pass the readiness check, if there is one.
+	Ready   int       `json:"ready"`
+	Created time.Time `json:"created,omitzero"`
+	// Routes are the path prefixes that it serves.
+	Routes []string `json:"routes,omitempty"`
+	// ContainerPort is the port on which other services reach it; absent if it may not listen at all.
+	ContainerPort int `json:"container_port,omitempty"`
+	// Preview is set if its project is a preview, whose problems are not the cluster's.
+	Preview bool `json:"preview,omitempty"`
+	// Worker is set if it has never listened, and so never has more containers than replicas.
+	Worker bool `json:"worker,omitempty"`
+	// Blocked says which dependency it waits for, if the user has to act.
+	Blocked string `json:"blocked,omitempty"`
+	// Planned is set while it lacks containers because of a change that has neither failed nor is overdue.
+	Planned PlannedChange `json:"planned,omitempty"`
+	// Failing and Slow are set while its requests are. Neither affects State or Status.Impaired.
+	Failing *RequestAlert `json:"failing,omitempty"`
+	Slow    *RequestAlert `json:"slow,omitempty"`
+}
+
+// Rollout is the status of the most recently requested revision.
+type Rollout struct {
+	Revision uint64      `json:"revision"`
+	Outcome  fsm.Outcome `json:"outcome"` // rolling or failed
+	Reason   string      `json:"reason"`
+	Runs     uint64      `json:"runs"` // the service's current revision
+}
+
+// PlannedChange says why a service lacks healthy containers although nothing is wrong.
+type PlannedChange string
+
+// The values of ServiceStatus.Planned.
+const (
+	PlannedRollback PlannedChange = "rollback" // its project is being rolled back with its data
+	PlannedUpdate   PlannedChange = "update"   // a container has stopped before its replacement is healthy
+	PlannedVolume   PlannedChange = "volume"   // one of its volumes is being moved, copied or restored
+	PlannedStart    PlannedChange = "start"    // a container is starting, also after a pause for a volume
+	PlannedRun      PlannedChange = "run"      // it runs once, and so is never healthy
+)
+
+// RequestAlert says that a service is failing or slow.
+type RequestAlert struct {
+	// Count of the Requests of the last two minutes failed, were given up, or took longer than alert.p95.
+	Count    uint64 `json:"count"`
+	Requests uint64 `json:"requests"`
+	// Since is when it began.
+	Since time.Time `json:"since"`
+	// Reason has the share, and Advice the deployment before it and the next command. If clients give up, they
+	// also have the possible causes and what to write. Neither has a path.
+	Reason string `json:"reason"`
+	Advice string `json:"advice"`
+}
+
 // State summarizes a service or a container in one word.
 type State string
 
@@ -41,98 +124,41 @@ const (
 	StateUnknown  State = "unknown"  // its node is dead
 )
 
-// Restart is the latest restart of a container after a crash or a failed health check.
-type Restart struct {
-	At     time.Time `json:"at"`
-	Reason string    `json:"reason"`
-}
-
-// ContainerState returns the state of a row at cluster time now (ms).
-func ContainerState(v *fsm.State, sv fsm.Service, c fsm.Container, now int64) State {
-	n, _ := v.Node(c.Node)
-	health := c.Health()
-
-	switch {
-	case v.Degraded(c):
-		return StateDegraded
-	case c.Desired != fsm.Running && c.Observed == fsm.Stopped:
-		return StateStopped
-	case n.Status == fsm.NodeDead || n.Status == fsm.NodeLeft:
-		return StateUnknown
-	case c.Desired != fsm.Running:
-		return StateStopping
-	case health == fsm.RowFailingCheck:
-		return StateUnhealthy
-	case c.Observed == fsm.Stopped && c.ExitedCleanly():
-		return StateStarting
-	case isCrashing(sv, c, now):
-		return StateCrashing
-	case health == fsm.RowUnresponsive, health == fsm.RowFailingRequests:
-		return StateUnhealthy
-	case c.Observed == fsm.Running && sv.SpecOf(c).RunOnce:
-		return StateRunning
-	case health == fsm.RowHealthy:
-		return StateHealthy
-	case health != fsm.RowStarting, v.AtLevel() < fsm.ProjectLevel && isPastStart(sv, c, now):
-		return StateUnhealthy
-	case c.Observed == fsm.Pending:
-		return StatePending
+// Services converts a state to the services shown by `status`. now is a timestamp in ms.
+func Services(v *fsm.State, now int64) []ServiceStatus {
+	out := make([]ServiceStatus, 0, len(v.Services))
+	for _, s := range v.Services {
+		window := time.Duration(s.Spec.Scale.Window).Milliseconds()
+		rotation := slices.DeleteFunc(v.Rotation(s.Name), isNotHealthy)
+		ready := slices.DeleteFunc(v.ReadyRows(s), isNotHealthy)
+		serving := len(rotation)
+		healthy := len(slices.DeleteFunc(rotation, v.Degraded))
+		out = append(out, ServiceStatus{
+			Name: s.Name, Hosts: s.Spec.Hosts, Private: !s.Spec.Public(), Desired: s.Decision.Desired, Healthy: healthy, Degraded: serving - healthy, Min: s.Spec.Scale.Min, Max: s.Spec.Scale.Max,
+			Turn: s.Turn, RequestsInWindow: s.Requests(now, window), ScaleReason: s.Decision.Reason, Rollout: rolloutOf(s),
+			Ports: v.PublishedPorts(s), Project: s.Spec.Project, Preview: v.IsPreview(s.Spec.Project), Image: s.Spec.Image, Created: TimeOf(s.Added),
+			Ready: len(slices.DeleteFunc(ready, v.Degraded)), Routes: s.Spec.Routes, ContainerPort: knownPort(s.Spec),
+			Worker: s.IsWorker(),
+		}.withLifecycle(v, s).withState(v, s, now))
 	}
-
-	return StateStarting
+	return out
 }
 
-// stopsAsUnhealthy reports whether a row drains or stops because of RestartUnhealthy.
-func stopsAsUnhealthy(c fsm.Container) bool { return c.Recovering && c.NextNode != "" }
-
-// isPastStart stands in for WasHealthy below level 18. Proven alone is also true while a row starts on another node.
-func isPastStart(sv fsm.Service, c fsm.Container, now int64) bool {
-	timeout := time.Duration(sv.SpecOf(c).Health.StartTimeout).Milliseconds()
-	return c.Proven && c.Observed == fsm.Running && (c.Generation == 1 || now-c.Began > timeout)
-}
-
-// crashLoopRestarts is how many restarts in a series make a crash loop, even if the container is stable in between.
-const crashLoopRestarts = 3
-
-// isCrashing is true throughout a crash loop, also while the container runs between two crashes.
-func isCrashing(sv fsm.Service, c fsm.Container, now int64) bool {
-	switch {
-	case c.PortTaken, c.ExitedCleanly():
-		return false
-	case c.Observed == fsm.Stopped, c.Health() == fsm.RowBackingOff:
-		return true
-	case c.Restarts.At != 0 && c.Restarts.At < c.Began: // it has moved off a dead node since
-		return false
-	case c.Restarts.Series >= crashLoopRestarts && now-c.Restarts.At < fsm.CrashLoopGap:
-		return true
-	case c.Status:
-		return c.Failures > 1 && now-c.Since < sv.StableFor()
+// rolloutOf returns the rollout of the newest revision. If that is an automatic rollback, it
+// returns the failed rollout instead.
+func rolloutOf(s fsm.Service) *Rollout {
+	n := len(s.Revisions)
+	if n == 0 || s.Stopped {
+		return nil
 	}
-	return c.Failures > 0
-}
-
-// withState adds the state and the restarts, and makes the reason agree with them.
-func (r Row) withState(v *fsm.State, c fsm.Container, now int64) Row {
-	sv, _ := v.Service(c.Service)
-	r.State = ContainerState(v, sv, c, now)
-	r.Started = TimeOf(c.Began)
-	// Failures is all that is known about the restarts below level 18.
-	r.Restarts = max(c.Restarts.Count, c.Failures)
-	r.LastRestart = Restart{TimeOf(c.Restarts.At), DisplayRowReason(c.Restarts.Reason)}
-	r.Reason = withCountdown(r.Reason, c.RetryAt-now)
-	switch {
-	case r.State == StateCrashing && c.Status:
-		r.Reason = cmp.Or(r.LastRestart.Reason, fmt.Sprintf("restarted %d times in a row", c.Failures))
-		r.Code = fsm.CauseOther
-	case r.State == StateUnhealthy && c.Health() == fsm.RowFailingRequests:
-		r.Reason, r.Code = c.FailingReason(), fsm.CauseOther
-	case stopsAsUnhealthy(c) && r.State == StateStopping:
-		r.Reason, r.Code = r.LastRestart.Reason, fsm.CauseOther
-	case r.State == StateUnknown:
-		n, _ := v.Node(c.Node)
-		r.Reason = withNodeStatus(r.Reason, c.Node, n.Status)
+	r, runs := s.Revisions[n-1], s.Revisions[n-1].Number
+	if n > 1 && r.From != 0 && s.Revisions[n-2].Outcome == fsm.Failed {
+		r = s.Revisions[n-2]
 	}
-	return r
+	if r.Outcome != fsm.Rolling && r.Outcome != fsm.Failed {
+		return nil
+	}
+	return &Rollout{r.Number, r.Outcome, DisplayRowReason(r.Reason), runs}
 }
 
 // withState adds the state and its cause. Only the scheduler knows whether it is StateUnplaced.
@@ -215,3 +241,72 @@ func TimeOf(stamp int64) time.Time {
 }
 
 func isNotHealthy(c fsm.Container) bool { return !c.IsHealthy() }
+
+// withLifecycle adjusts the status of a service that has finished containers or waits for a
+// dependency.
+func (s ServiceStatus) withLifecycle(v *fsm.State, sv fsm.Service) ServiceStatus {
+	s.Desired, s.Completed = max(0, s.Desired-len(sv.FinishedContainers())), sv.Completed() && s.Healthy == 0
+	if sv.Asleep {
+		s.Desired = 0
+	}
+	if wait, blocked := v.DependencyWait(sv); blocked {
+		s.Blocked = wait
+	}
+	s.ScaleReason = cmp.Or(LifecycleReason(v, sv), s.ScaleReason)
+	return s
+}
+
+// LifecycleReason explains the number of containers of a service that runs once, has completed or
+// waits for a dependency. It returns "" for all others.
+func LifecycleReason(v *fsm.State, sv fsm.Service) string {
+	wait, _ := v.DependencyWait(sv)
+	switch f, failed := sv.FailedRun(); {
+	case sv.Asleep:
+		return sleepingReason
+	case sv.Removing || sv.Stopped:
+		return ""
+	case failed:
+		return "failed: " + DisplayRowReason(f.Reason)
+	case sv.Completed() && len(v.Rotation(sv.Name)) == 0:
+		return "completed"
+	case wait == "" && sv.Spec.RunOnce:
+		return "runs once"
+	}
+	return wait
+}
+
+// ServiceDownImpairment is the Impairment.What of a service that should run and has no healthy container.
+const ServiceDownImpairment = "service down"
+
+// LifecycleImpairments reports the services that stay as they are until the user acts: those whose
+// run has failed, and those that wait for a dependency in vain.
+func LifecycleImpairments(v *fsm.State) (out []Impairment) {
+	for _, sv := range v.Services {
+		if f, failed := sv.FailedRun(); failed && !sv.Removing && !sv.Stopped {
+			out = append(out, Impairment{What: "service", Subject: sv.Name, Since: time.UnixMilli(f.At),
+				Reason:  fmt.Sprintf("%s/%d failed on %s: %s", sv.Name, f.Number, f.Node, DisplayRowReason(f.Reason)),
+				Meaning: "it is not retried; " + rerunAdvice(sv.Name)})
+		}
+		if wait, blocked := v.DependencyWait(sv); blocked {
+			out = append(out, Impairment{What: "dependency", Subject: sv.Name, Reason: sv.Name + " is " + wait,
+				Meaning: fmt.Sprintf("revision %d starts as soon as the condition is met; containers of earlier revisions keep running",
+					sv.Newest().Number)})
+		}
+	}
+	return out
+}
+
+// ReadinessImpairments reports the services that have healthy containers but no ready one.
+func ReadinessImpairments(v *fsm.State) (out []Impairment) {
+	for _, sv := range v.Services {
+		healthy := v.Rotation(sv.Name)
+		i := slices.IndexFunc(healthy, func(c fsm.Container) bool { return c.UnreadyReason != "" })
+		if i < 0 || slices.ContainsFunc(healthy, sv.IsReady) {
+			continue
+		}
+		out = append(out, Impairment{What: "service", Subject: sv.Name + "/ready",
+			Reason:  fmt.Sprintf("no container of %s is ready; %[1]s/%d: %s", sv.Name, healthy[i].Number, healthy[i].UnreadyReason),
+			Meaning: fmt.Sprintf("it gets no traffic until one passes its readiness check; see 'orchctl logs %s'", sv.Name)})
+	}
+	return out
+}

@@ -5,23 +5,9 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"strconv"
-)
 
-// getSnapshot serves a snapshot file, as described in docs/reference/recovery.md. With stale=1 it does not
-// need a leader.
-func (s *Server) getSnapshot(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), writeTimeout)
-	defer cancel()
-	b, err := s.backend.Snapshots.Archive(ctx, r.URL.Query().Get("stale") == "1")
-	if err != nil {
-		writeError(w, err)
-		return
-	}
-	w.Header().Set("Content-Type", "application/x-tar")
-	w.Header().Set("Content-Length", strconv.Itoa(len(b)))
-	w.Write(b) // a client detects a truncated file by its checksum
-}
+	"orch/fsm"
+)
 
 // Archive writes a snapshot file of the cluster's state to w.
 func (c *Client) Archive(ctx context.Context, stale bool, w io.Writer) error {
@@ -38,4 +24,14 @@ func (c *Client) Archive(ctx context.Context, stale bool, w io.Writer) error {
 		return fmt.Errorf("download snapshot from %s: %w", c.name, err)
 	}
 	return nil
+}
+
+// Table returns the current state from the leader at this client's address.
+func (c *Client) Table(ctx context.Context) (*fsm.State, error) {
+	r, err := c.open(ctx, http.MethodGet, "/v1/node/table", nil)
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	return fsm.ReadSnapshot(r)
 }

@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"net/url"
 	"time"
+
+	"orch/agent/api/stats"
 )
 
 // Figures describe a service, a node or the cluster over a period. A part that was not measured is
@@ -153,4 +155,53 @@ func (c *Client) StatsHistory(ctx context.Context, q StatsHistoryQuery) (h Stats
 	}
 	setTime(v, "until", q.Until)
 	return h, c.call(ctx, http.MethodGet, "/v1/stats/history?"+v.Encode(), nil, &h)
+}
+
+// StatsSource provides the figures of single nodes.
+type StatsSource struct {
+	Self  string
+	Now   func() int64 // cluster time in ms
+	Local func(stats.Query) stats.Report
+	Peer  func(id string) (*Client, error)
+	// PeerDelay is added to the timeout of a query to another node.
+	PeerDelay time.Duration
+	// Clients returns who has sent the requests of some services to this node. It may be nil.
+	Clients func(services []string) ClientCounts
+}
+
+// NodeStats returns the figures of one node. Only other nodes may call it.
+func (c *Client) NodeStats(ctx context.Context, q stats.Query) (r stats.Report, err error) {
+	err = c.call(ctx, http.MethodPost, "/v1/node/stats", q, &r)
+	return r, err
+}
+
+// StatsPeriodQuery selects the figures of a period within the last 30 days.
+type StatsPeriodQuery struct {
+	// Service or Project restrict the services.
+	Service, Project string
+	Since            time.Time
+	Until            time.Time // zero means now
+}
+
+// StatsPeriod has the figures of a period, which is widened to whole steps. A step is a minute, or an
+// hour if the period began more than two days ago.
+type StatsPeriod struct {
+	Since  time.Time `json:"since"`
+	Until  time.Time `json:"until"`
+	StepMS int64     `json:"step_ms"`
+	// Services and Nodes have the totals, with the mean of Usage and without Replicas. A scoped user gets no nodes.
+	Services []ServiceStats `json:"services"`
+	Nodes    []NodeStats    `json:"nodes"`
+	// Points has the sum of Services for every step, oldest first.
+	Points []StatsPoint `json:"points"`
+	// Missing lists the nodes whose share is absent or incomplete.
+	Missing []MissingNode `json:"missing"`
+}
+
+// StatsPeriod returns the figures of a period.
+func (c *Client) StatsPeriod(ctx context.Context, q StatsPeriodQuery) (p StatsPeriod, err error) {
+	v := url.Values{"service": {q.Service}, "project": {q.Project}}
+	setTime(v, "since", q.Since)
+	setTime(v, "until", q.Until)
+	return p, c.call(ctx, http.MethodGet, "/v1/stats/period?"+v.Encode(), nil, &p)
 }

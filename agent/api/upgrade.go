@@ -46,24 +46,6 @@ func UpgradeOf(v *fsm.State, reports map[string]Report) Upgrade {
 	return u
 }
 
-// SupportedLevel returns the newest level that the node supports, or 0 if it did not respond. The
-// first release reports no level and supports 1.
-func (r Report) SupportedLevel() int {
-	if r.Node == "" {
-		return 0
-	}
-	return max(1, r.Level)
-}
-
-func (s *Server) finishUpgrade(w http.ResponseWriter, r *http.Request) {
-	var u Upgrade
-	err := retry(r.Context(), idempotent, func(ctx context.Context, _ bool) (err error) {
-		u, err = s.backend.Upgrader.FinishUpgrade(ctx, s.callerName(r))
-		return err
-	})
-	reply(w, u, err)
-}
-
 // FinishUpgrade raises the state level to the highest that every node supports.
 func (c *Client) FinishUpgrade(ctx context.Context) (u Upgrade, err error) {
 	return u, c.call(ctx, http.MethodPost, "/v1/upgrade", nil, &u)

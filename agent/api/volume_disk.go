@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -48,116 +47,6 @@ type Download struct {
 	Stalled bool  `json:"stalled,omitempty"`
 }
 
-// volumeDisk is the volume directory of this node or of another.
-type volumeDisk interface {
-	measure(ctx context.Context, keys []string) (map[string]int64, error)
-	space(ctx context.Context, keys []string) (DiskSpace, error)
-	export(ctx context.Context, key string, live bool, w io.Writer) error
-	stage(ctx context.Context, incoming, key string, archive io.Reader) error
-	discard(ctx context.Context, incoming string) error
-}
-
-func (s *Server) diskOf(node string) volumeDisk {
-	if node == s.backend.Volumes.Node {
-		return s.localDisk()
-	}
-	return remoteDisk{node, s.backend.Volumes.Peer}
-}
-
-type localDisk struct {
-	VolumeAccess
-	state    StateReader
-	proposer Proposer
-}
-
-func (s *Server) localDisk() localDisk {
-	return localDisk{*s.backend.Volumes, s.backend.State, s.backend.Proposer}
-}
-
-// diskRoutes serve localDisk to the remoteDisk of other nodes.
-var diskRoutes = []route{
-	nodeRoute("POST /v1/node/disk/sizes", withDisk((*Server).sendDiskSizes)),
-	nodeRoute("POST /v1/node/disk/space", withDisk((*Server).sendDiskSpace)),
-	nodeRoute("GET /v1/node/disk/export", withDisk((*Server).sendDiskExport)),
-	nodeRoute("PUT /v1/node/disk/staged", withDisk((*Server).stageOnDisk)),
-	nodeRoute("DELETE /v1/node/disk/staged", withDisk((*Server).discardStaged)),
-}
-
-func withDisk(next func(*Server, http.ResponseWriter, *http.Request, localDisk)) routeHandler {
-	return func(s *Server, w http.ResponseWriter, r *http.Request) {
-		if s.backend.Volumes.Store == nil {
-			writeError(w, errNoVolumeAccess)
-			return
-		}
-		next(s, w, r, s.localDisk())
-	}
-}
-
-func (s *Server) sendDiskSizes(w http.ResponseWriter, r *http.Request, d localDisk) {
-	var keys []string
-	if err := readJSON(w, r, &keys); err != nil {
-		writeError(w, err)
-		return
-	}
-	sizes, err := d.measure(r.Context(), keys)
-	reply(w, sizes, err)
-}
-
-func (s *Server) sendDiskExport(w http.ResponseWriter, r *http.Request, d localDisk) {
-	s.sendExport(w, r, d, r.URL.Query().Get("key"))
-}
-
-func (s *Server) stageOnDisk(w http.ResponseWriter, r *http.Request, d localDisk) {
-	body, done := uploadBody(w, r)
-	defer done()
-	reply(w, struct{}{}, d.stage(r.Context(), r.URL.Query().Get("incoming"), r.URL.Query().Get("key"), body))
-}
-
-func (s *Server) discardStaged(w http.ResponseWriter, r *http.Request, d localDisk) {
-	reply(w, struct{}{}, d.discard(r.Context(), r.URL.Query().Get("incoming")))
-}
-
-var errNoVolumeAccess = fmt.Errorf("%w: this server has no volume directory", ErrBadRequest)
-
-type remoteDisk struct {
-	node string
-	peer func(node string) (*Client, error)
-}
-
-func (d remoteDisk) withClient(f func(*Client) error) error {
-	if d.peer == nil {
-		return errNoVolumeAccess
-	}
-	c, err := d.peer(d.node)
-	if err == nil {
-		err = f(c)
-	}
-	if err != nil {
-		return fmt.Errorf("node %s: %w", d.node, err)
-	}
-	return nil
-}
-
-func (d remoteDisk) measure(ctx context.Context, keys []string) (sizes map[string]int64, err error) {
-	err = d.withClient(func(c *Client) (err error) {
-		sizes, err = c.DiskSizes(ctx, keys)
-		return err
-	})
-	return sizes, err
-}
-
-func (d remoteDisk) export(ctx context.Context, key string, live bool, w io.Writer) error {
-	return d.withClient(func(c *Client) error { return c.ExportFromDisk(ctx, key, live, w) })
-}
-
-func (d remoteDisk) stage(ctx context.Context, incoming, key string, archive io.Reader) error {
-	return d.withClient(func(c *Client) error { return c.StageOnDisk(ctx, incoming, key, archive) })
-}
-
-func (d remoteDisk) discard(ctx context.Context, incoming string) error {
-	return d.withClient(func(c *Client) error { return c.DiscardStaged(ctx, incoming) })
-}
-
 // DiskSizes returns the sizes of those of the node's directories that it can measure promptly.
 func (c *Client) DiskSizes(ctx context.Context, keys []string) (sizes map[string]int64, err error) {
 	err = c.volumeCall(ctx, http.MethodPost, "/v1/node/disk/sizes", keys, &sizes)
@@ -186,4 +75,12 @@ func (c *Client) StageOnDisk(ctx context.Context, incoming, key string, archive 
 func (c *Client) DiscardStaged(ctx context.Context, incoming string) error {
 	query := url.Values{"incoming": {incoming}}
 	return c.volumeCall(ctx, http.MethodDelete, "/v1/node/disk/staged?"+query.Encode(), nil, nil)
+}
+
+// DiskSpace is what a node reports before and during a copy.
+type DiskSpace struct {
+	Room      int64               `json:"room"`
+	Arch      string              `json:"arch"`
+	Sizes     map[string]int64    `json:"sizes,omitempty"`
+	Downloads map[uint64]Download `json:"downloads,omitempty"`
 }

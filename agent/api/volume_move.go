@@ -1,12 +1,17 @@
 package api
 
 import (
-	"fmt"
+	"context"
+	"io"
 	"net/http"
+	"net/url"
+	"strconv"
 
 	"orch/agent/api/plan"
-	"orch/fsm"
 )
+
+// MovePlan is what moving a volume does. Package plan documents its fields.
+type MovePlan = plan.MovePlan
 
 // MoveRequest is the body of a move, and of abandoning a volume's data.
 type MoveRequest struct {
@@ -17,44 +22,46 @@ type MoveRequest struct {
 	Epoch *uint64 `json:"epoch,omitempty"`
 }
 
-// moveMode selects what happens to the data of a volume that moves to a new node.
-type moveMode int
+// MoveVolume starts moving a volume with its data.
+func (c *Client) MoveVolume(ctx context.Context, name string, req MoveRequest) (plan MovePlan, err error) {
+	err = c.volumeCall(ctx, http.MethodPost, volumePath(name, "/move", nil), req, &plan)
+	return plan, err
+}
 
-const (
-	copyData moveMode = iota
-	abandonData
-)
+// AbandonVolume assigns a volume to a node without its data.
+func (c *Client) AbandonVolume(ctx context.Context, name string, req MoveRequest) (plan MovePlan, err error) {
+	err = c.volumeCall(ctx, http.MethodPost, volumePath(name, "/abandon", nil), req, &plan)
+	return plan, err
+}
 
-func (s *Server) moveVolume(w http.ResponseWriter, r *http.Request, mode moveMode) {
-	var req MoveRequest
-	if err := readJSON(w, r, &req); err != nil {
-		writeError(w, err)
-		return
+// CopyRequest asks the owner of a volume for one round of a move or a standby copy.
+type CopyRequest struct {
+	Key   string
+	Move  uint64 // the ID of the move or the standby copy
+	Final bool
+	Arch  string // the target's GOARCH
+}
+
+// CopyProtocol is the protocol that a copy connection is upgraded to.
+const CopyProtocol = "orch-volume-copy"
+
+// NonceResponse is the response to Client.VolumeNonce.
+type NonceResponse struct {
+	Nonce string `json:"nonce"`
+}
+
+// VolumeNonce returns the nonce that the node reads where the caller has written its own.
+func (c *Client) VolumeNonce(ctx context.Context) (string, error) {
+	var got NonceResponse
+	err := c.call(ctx, http.MethodGet, "/v1/node/volume-nonce", nil, &got)
+	return got.Nonce, err
+}
+
+// OpenCopy returns the stream of one round. ctx bounds only the request.
+func (c *Client) OpenCopy(ctx context.Context, round CopyRequest) (io.ReadWriteCloser, error) {
+	q := url.Values{"key": {round.Key}, "move": {strconv.FormatUint(round.Move, 10)}, "arch": {round.Arch}}
+	if round.Final {
+		q.Set("final", "1")
 	}
-
-	key := r.PathValue("key")
-	if _, err := s.volumeView(r.Context(), key, req.To); err != nil {
-		writeError(w, err)
-		return
-	}
-
-	var p MovePlan
-	reply(w, &p, s.retryIfStale(r.Context(), func() (err error) {
-		v := s.view()
-		c := fsm.MoveVolume{Key: key, Seen: v.Applied, To: req.To, Abandon: mode == abandonData,
-			Reason: "requested", By: s.callerName(r)}
-		if p, err = plan.Move(v, c); err != nil || req.Dry {
-			return err
-		}
-		if req.Epoch != nil && *req.Epoch != p.Volume.Epoch {
-			return fmt.Errorf("%w: volume %s is now on %q", fsm.ErrStale, key, p.Volume.Node)
-		}
-
-		// Only a move with its data is retried after an unknown outcome. The repeat is recognized,
-		// though it starts again if the first has failed meanwhile.
-		if mode == abandonData {
-			return s.commitCommand(r.Context(), notIdempotent, c)
-		}
-		return s.commitCommand(r.Context(), idempotent, c)
-	}))
+	return openStream[io.ReadWriteCloser](ctx, c, "/v1/node/volume-copy?"+q.Encode(), CopyProtocol)
 }

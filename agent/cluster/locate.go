@@ -209,7 +209,7 @@ func (l *Locator) search(ctx context.Context, v localView) (searchResult, error)
 	return searchResult{localView: v, found: found, confirmed: time.Now().Before(l.confirmedUntil)}, err
 }
 
-// Locate implements api.Locator.
+// Locate implements server.Locator.
 func (l *Locator) Locate(caller string, req api.LocateRequest) (api.Location, error) {
 	if _, err := netip.ParseAddrPort(req.APIAddr); err != nil {
 		return api.Location{}, fmt.Errorf("%w: api_addr %.64q: expected IP:PORT", api.ErrBadRequest, req.APIAddr)

@@ -21,7 +21,7 @@ const (
 	maxConcurrentChecks = 8
 )
 
-// CheckImages implements api.ImageChecker.
+// CheckImages implements server.ImageChecker.
 func (s *Service) CheckImages(ctx context.Context, c api.ImageCheck) ([]bool, error) {
 	has := make([]bool, len(c.Keys))
 	var checks errgroup.Group
@@ -38,7 +38,7 @@ func (s *Service) CheckImages(ctx context.Context, c api.ImageCheck) ([]bool, er
 	return has, checks.Wait()
 }
 
-// RefreshImages implements api.ImageChecker.
+// RefreshImages implements server.ImageChecker.
 func (s *Service) RefreshImages(ctx context.Context, c api.ImageCheck) (confirmed []string) {
 	timeout := refreshTimeout
 	if c.Registry {

@@ -157,7 +157,7 @@ func (l *callLog) list() (calls []api.Call, since time.Time) {
 	return calls, l.since
 }
 
-// Calls implements api.CallReporter.
+// Calls implements server.CallReporter.
 func (n *Network) Calls(ctx context.Context, local bool) api.Calls {
 	own, since := n.calls.log.list()
 	own = append(own, n.predecessorCalls()...)

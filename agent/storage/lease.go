@@ -219,7 +219,7 @@ func (lr *LeaseRenewer) CheckLease(key string) error {
 	return err
 }
 
-// MissingLease implements api.LeaseReporter.
+// MissingLease implements server.LeaseReporter.
 func (lr *LeaseRenewer) MissingLease(v *fsm.State, row fsm.Container) string {
 	if row.Node != lr.self || lr.failure.Load() == nil { // without a failure, the first renewal is about to succeed
 		return ""

@@ -210,7 +210,7 @@ func (nv *Volumes) proposeUntilDecided(ctx context.Context, c fsm.Command) error
 	}
 }
 
-// OpenCopy implements api.VolumePeer. It is the source's side of a round.
+// OpenCopy implements server.VolumePeer. It is the source's side of a round.
 func (nv *Volumes) OpenCopy(ctx context.Context, target string, c api.CopyRequest) (func(context.Context, io.ReadWriteCloser), error) {
 	wait, cancel := context.WithTimeout(ctx, volumeRequestTimeout)
 	defer cancel()

@@ -266,5 +266,5 @@ func (nv *Volumes) sharesWith(ctx context.Context, node string) (bool, error) {
 	return read == written, err
 }
 
-// ReadNonce implements api.VolumePeer.
+// ReadNonce implements server.VolumePeer.
 func (nv *Volumes) ReadNonce(node string) (string, error) { return nv.Store.ReadNonce(node) }

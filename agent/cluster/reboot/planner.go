@@ -40,7 +40,7 @@ func (p *Planner) Observe(ctx context.Context, v *fsm.State) control.RebootObser
 	return seen
 }
 
-// PlanReboot implements api.RebootPlanner.
+// PlanReboot implements server.RebootPlanner.
 func (p *Planner) PlanReboot(ctx context.Context, r api.RebootRequest) ([]api.RebootStep, fsm.BeginReboot, error) {
 	p.Member.Proposer.CatchUp(ctx)
 	v := p.Member.Views.View()

@@ -8,7 +8,7 @@ import (
 	"orch/fsm"
 )
 
-// ChainWarning implements api.ChainChecker.
+// ChainWarning implements server.ChainChecker.
 func (c *Service) ChainWarning(files [][]byte) string {
 	pair, err := pki.ReadPair(time.Now(), files...)
 	if err != nil {
@@ -17,7 +17,7 @@ func (c *Service) ChainWarning(files [][]byte) string {
 	return pair.ChainWarning(time.Now())
 }
 
-// CheckChain implements api.ChainChecker.
+// CheckChain implements server.ChainChecker.
 func (c *Service) CheckChain(x fsm.Certificate) error { return checkStoredChain(x, time.Now()) }
 
 func checkStoredChain(x fsm.Certificate, now time.Time) error {

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/agent/api"
+	"orch/agent/api/server"
 	"orch/fsm"
 	"orch/fsm/appspec"
 )
@@ -34,7 +34,7 @@ func TestStatusOfExpiredOwnCertificate(t *testing.T) {
 	if got := Impairments(v, now); len(got) != 0 {
 		t.Errorf("with a fallback: impairments = %+v, want none", got)
 	}
-	if got := api.Certificates(v, now).Certificates; len(got) != 2 || got[0].State != "ended" || got[1].State != "valid" || got[1].Uploaded || got[1].Next.IsZero() {
+	if got := server.Certificates(v, now).Certificates; len(got) != 2 || got[0].State != "ended" || got[1].State != "valid" || got[1].Uploaded || got[1].Next.IsZero() {
 		t.Errorf("list = %+v, want the expired certificate and its valid fallback", got)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"orch/fsm"
 )
 
-// Forwarder implements api.PortForwarder.
+// Forwarder implements server.PortForwarder.
 type Forwarder struct {
 	Self  string
 	Peers *cluster.Peers

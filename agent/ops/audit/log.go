@@ -124,7 +124,7 @@ func (l *Log) Close() {
 	l.closed = true
 }
 
-// Record implements api.Auditor.
+// Record implements server.Auditor.
 func (l *Log) Record(e api.AuditEntry) {
 	e.Node, e.At = l.cfg.Node, e.At.UTC()
 	if path := l.write(sanitize(e)); path != "" && isAction(e) {

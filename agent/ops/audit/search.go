@@ -30,7 +30,7 @@ const openingNotice api.LogNotice = "opening"
 
 type source = merge.Source[api.AuditEntry]
 
-// Search implements api.Auditor.
+// Search implements server.Auditor.
 func (l *Log) Search(ctx context.Context, q api.AuditQuery, emit func(api.AuditEntry) error) error {
 	var requests sync.WaitGroup
 	defer requests.Wait()
@@ -107,7 +107,7 @@ func (l *Log) searchPeer(ctx context.Context, node fsm.Node, q api.AuditQuery, e
 	}
 }
 
-// SearchNode implements api.Auditor.
+// SearchNode implements server.Auditor.
 func (l *Log) SearchNode(ctx context.Context, q api.AuditQuery, emit func(api.AuditEntry) error) error {
 	sources, err := l.localSources(q)
 	if err == nil {

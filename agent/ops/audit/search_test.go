@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/agent/api/server"
 	"orch/fsm"
 )
 
@@ -32,8 +33,8 @@ func (p pipeListener) Close() error   { p.close(); return nil }
 func (p pipeListener) Addr() net.Addr { return &net.UnixAddr{} }
 
 func (p pipeListener) dial(context.Context, string, string) (net.Conn, error) {
-	client, server := net.Pipe()
-	p.conns <- server
+	client, srv := net.Pipe()
+	p.conns <- srv
 	return client, nil
 }
 
@@ -42,12 +43,12 @@ type emptyState struct{ *fsm.Store }
 func (s emptyState) LeaderView(context.Context) (*fsm.State, error) { return s.View(), nil }
 
 // serveNode serves a node's API. Without a log, it refuses the request; frozen, it never reads a request.
-func serveNode(t *testing.T, log api.Auditor, frozen bool) *api.Client {
+func serveNode(t *testing.T, log server.Auditor, frozen bool) *api.Client {
 	p := pipeListener{conns: make(chan net.Conn, 100)}
 	p.closed, p.close = context.WithCancel(t.Context())
 	if !frozen {
-		asNode := api.WithIdentify(func(*http.Request) api.Identity { return api.Identity{Name: "node n1", Node: "n1"} })
-		go api.New(api.Backend{State: emptyState{fsm.NewStore()}, Audit: log}, slog.New(slog.DiscardHandler), asNode).Run(t.Context(), p)
+		asNode := server.WithIdentify(func(*http.Request) api.Identity { return api.Identity{Name: "node n1", Node: "n1"} })
+		go server.New(server.Backend{State: emptyState{fsm.NewStore()}, Audit: log}, slog.New(slog.DiscardHandler), asNode).Run(t.Context(), p)
 	}
 	return api.NewClient("127.0.0.1:1", &http.Transport{DialContext: p.dial, DisableKeepAlives: true})
 }

@@ -33,7 +33,7 @@ type printed struct {
 	revision uint64 // the highest
 }
 
-// SearchLogs implements api.LogSearcher. With q.Follow it ends when what it follows has been removed.
+// SearchLogs implements server.LogSearcher. With q.Follow it ends when what it follows has been removed.
 func (h *History) SearchLogs(ctx context.Context, q api.LogSearch, projects []string, emit func(api.LogEntry) error) error {
 	s := &clusterSearch{History: h, selection: selection{q, projects}, emit: emit,
 		streams: map[string]*nodeStream{}, expired: map[string]time.Time{}, printed: map[string]printed{}}

@@ -20,7 +20,7 @@ const sourcesNotice api.LogNotice = "sources"
 // followInterval is how often a search that follows looks for new containers and nodes.
 const followInterval = 500 * time.Millisecond
 
-// SearchNodeLogs implements api.LogSearcher. It leaves the text of an expiry notice to SearchLogs.
+// SearchNodeLogs implements server.LogSearcher. It leaves the text of an expiry notice to SearchLogs.
 func (h *History) SearchNodeLogs(ctx context.Context, q api.LogSearch, projects []string, emit func(api.LogEntry) error) (err error) {
 	defer func() {
 		if ctx.Err() != nil { // only a caller that is still connected sees this

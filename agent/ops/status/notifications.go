@@ -77,7 +77,7 @@ func (s *Notifications) unseal(t fsm.NotifyTarget) (fsm.NotifyTarget, error) {
 	return fsm.MapTargetSecrets(s.member.Auth.ClusterKey(), t, pki.OpenText)
 }
 
-// PrepareTarget implements api.Notifier.
+// PrepareTarget implements server.Notifier.
 func (s *Notifications) PrepareTarget(v *fsm.State, r api.NotifyRequest) (c fsm.AddNotifyTarget, signingSecret string, err error) {
 	plain, err := notify.NewTarget(v.Notifications, r.Name, r.URL, r.Format)
 	switch {
@@ -104,7 +104,7 @@ func (s *Notifications) PrepareTarget(v *fsm.State, r api.NotifyRequest) (c fsm.
 	return fsm.AddNotifyTarget{Name: t.Name, Format: t.Format, URL: t.URL, SigningSecret: t.SigningSecret}, plain.SigningSecret, nil
 }
 
-// TestTarget implements api.Notifier.
+// TestTarget implements server.Notifier.
 func (s *Notifications) TestTarget(ctx context.Context, t fsm.NotifyTarget) api.NotifyTestResult {
 	result := api.NotifyTestResult{Name: t.Name, Node: s.self}
 	if err := s.Notifier.SendTest(ctx, t); err != nil {
@@ -113,7 +113,7 @@ func (s *Notifications) TestTarget(ctx context.Context, t fsm.NotifyTarget) api.
 	return result
 }
 
-// NodeProblems implements api.Notifier.
+// NodeProblems implements server.Notifier.
 func (s *Notifications) NodeProblems() api.NodeProblems {
 	leader := s.member.Views.Leader()
 	return api.NodeProblems{

@@ -41,7 +41,7 @@ func isPublicIP(text string) bool {
 	return ip.IsGlobalUnicast() && !ip.IsPrivate() && !sharedAddressSpace.Contains(ip)
 }
 
-// PublicAPI implements api.PublicAPIReporter.
+// PublicAPI implements server.PublicAPIReporter.
 func (sr *Reporter) PublicAPI(ctx context.Context) api.PublicAPIStatus {
 	v := sr.Views.View()
 	return publicAPIStatus(v, sr.Peers.Reports(ctx, v))

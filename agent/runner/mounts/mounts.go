@@ -100,7 +100,7 @@ func (m *Service) FetchBundle(ctx context.Context, digest string, replicate bool
 	return true, nil
 }
 
-// AllowedMounts implements api.MountLister.
+// AllowedMounts implements server.MountLister.
 func (m *Service) AllowedMounts(ctx context.Context, local bool) api.AllowedMounts {
 	all := api.AllowedMounts{m.self: append([]string{}, m.allowed...)}
 	if local {

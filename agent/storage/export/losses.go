@@ -11,7 +11,7 @@ import (
 	"orch/fsm/appspec"
 )
 
-// Losses implements api.ClusterRestorer.
+// Losses implements server.ClusterRestorer.
 func (s *Service) Losses(v *fsm.State) []api.Loss { return lossesOf(v, s.Member.Clock.Now()) }
 
 // lossesOf lists what a restore would not bring back at a time (ms).

@@ -28,7 +28,7 @@ const (
 	commitRetry   = 250 * time.Millisecond
 )
 
-// RestoreCluster implements api.ClusterRestorer.
+// RestoreCluster implements server.ClusterRestorer.
 func (s *Service) RestoreCluster(ctx context.Context, request api.ClusterRestoreRequest, by string, progress func(string)) (report api.ClusterRestoreReport, err error) {
 	if !request.Dry { // an interrupted request may not have ended yet
 		if err := s.restoring.Acquire(ctx, 1); err != nil {

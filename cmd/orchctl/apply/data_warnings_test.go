@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"orch/agent/api"
+	"orch/agent/api/server"
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
 	"orch/scripts/testkit/testutil"
@@ -112,7 +113,7 @@ func TestAdviceImportsADockerVolume(t *testing.T) {
 				case "separated":
 					clitest.MustRun(t, "apply", "-p", "shop")
 				case "scoped":
-					clitest.ServeScopedUser(t, c, func(*api.Backend) {})
+					clitest.ServeScopedUser(t, c, func(*server.Backend) {})
 				}
 				out := clitest.MustRun(t, "apply", "--separate", first)
 				clitest.WantText(t, out, "although the local Docker has volume staging_db_data")
@@ -205,9 +206,9 @@ func serveWithBundles(t *testing.T) *clitest.VolumeCluster {
 
 	backend := c.Backend()
 	backend.Proposer, backend.Bundles = c, everyBundle{}
-	admin := api.WithIdentify(func(*http.Request) api.Identity { return api.Identity{Role: fsm.RoleAdmin} })
+	admin := server.WithIdentify(func(*http.Request) api.Identity { return api.Identity{Role: fsm.RoleAdmin} })
 	var running sync.WaitGroup
-	running.Go(func() { api.New(backend, slog.New(slog.DiscardHandler), admin).Run(t.Context(), socket) })
+	running.Go(func() { server.New(backend, slog.New(slog.DiscardHandler), admin).Run(t.Context(), socket) })
 	t.Cleanup(running.Wait)
 	return c
 }

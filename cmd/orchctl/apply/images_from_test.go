@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"orch/agent/api"
+	"orch/agent/api/server"
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
 	"orch/fsm/appspec"
@@ -59,11 +60,11 @@ func (s stages) logIn(name string, projects ...string) {
 	}
 	backend := s.Backend()
 	backend.ImageResolver = projectImages{s.FakeLeader}
-	server := api.New(backend, slog.New(slog.DiscardHandler), api.WithIdentify(func(*http.Request) api.Identity {
+	srv := server.New(backend, slog.New(slog.DiscardHandler), server.WithIdentify(func(*http.Request) api.Identity {
 		return api.Identity{Name: name, Role: user.Role, Projects: user.Projects}
 	}))
 	var running sync.WaitGroup
-	running.Go(func() { server.Run(s.t.Context(), socket) })
+	running.Go(func() { srv.Run(s.t.Context(), socket) })
 	s.t.Cleanup(running.Wait)
 	s.t.Setenv("ORCH_ADDR", "./"+name+".sock")
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/agent/api/server"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
 	"orch/scripts/testkit/memnet"
@@ -24,9 +25,9 @@ import (
 // lockCluster is a node's API on a real state machine, in virtual time.
 type lockCluster struct {
 	*fsm.Store
-	api.Proposer // nil, for the methods that locks do not need
-	t            *testing.T
-	network      *memnet.Network
+	server.Proposer // nil, for the methods that locks do not need
+	t               *testing.T
+	network         *memnet.Network
 
 	mu            sync.Mutex
 	electionUntil time.Time
@@ -60,12 +61,13 @@ func withLockCluster(t *testing.T, level int, test func(*testing.T, *lockCluster
 		if err != nil {
 			t.Fatal(err)
 		}
-		identify := api.WithIdentify(func(*http.Request) api.Identity { return api.Identity{Name: "ci", Role: fsm.RoleDeploy} })
-		var server sync.WaitGroup
-		server.Go(func() {
-			api.New(api.Backend{State: c, Proposer: c}, slog.New(slog.DiscardHandler), identify).Run(t.Context(), l)
+		identify := server.WithIdentify(func(*http.Request) api.Identity { return api.Identity{Name: "ci", Role: fsm.RoleDeploy} })
+		var srv sync.WaitGroup
+		srv.Go(func() {
+			backend := server.Backend{State: c, Proposer: c}
+			server.New(backend, slog.New(slog.DiscardHandler), identify).Run(t.Context(), l)
 		})
-		t.Cleanup(server.Wait)
+		t.Cleanup(srv.Wait)
 		test(t, c)
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/agent/api/server"
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
 	"orch/fsm/appspec"
@@ -69,9 +70,9 @@ func serveAttachable(t *testing.T) *clitest.VolumeCluster {
 	}
 	backend, access := c.Backend(), c.Access("n1", nil)
 	backend.Proposer, backend.Volumes, backend.Executor = c, &access, &fakeDatabases{passwords: map[string]int{}}
-	server := api.New(backend, slog.New(slog.DiscardHandler), api.WithIdentify(clitest.IdentifyAsAdmin))
+	srv := server.New(backend, slog.New(slog.DiscardHandler), server.WithIdentify(clitest.IdentifyAsAdmin))
 	var running sync.WaitGroup
-	running.Go(func() { server.Run(t.Context(), socket) })
+	running.Go(func() { srv.Run(t.Context(), socket) })
 	t.Cleanup(running.Wait)
 	t.Setenv("ORCH_ADDR", "./postgres.sock")
 	return c

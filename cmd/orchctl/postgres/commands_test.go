@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"orch/agent/api"
+	"orch/agent/api/server"
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
@@ -137,7 +138,7 @@ func TestPostgresRefuses(t *testing.T) {
 		{"empty image", "update --image=", "expected the name of an image", nil},
 		{"no cluster", "start", "cannot list the services", func(c *postgresCluster) { c.respond("/v1/overview", "?") }},
 		{"scoped user", "ls", "user ci is limited to projects", func(c *postgresCluster) {
-			clitest.ServeScopedUser(c.T, c.VolumeCluster, func(*api.Backend) {})
+			clitest.ServeScopedUser(c.T, c.VolumeCluster, func(*server.Backend) {})
 		}},
 		{"another db", "start", "the service db exists, but this command did not create it",
 			func(c *postgresCluster) { c.Deploy("db", appspec.ScopeCluster) }},

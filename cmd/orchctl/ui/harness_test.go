@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/agent/api/server"
 	"orch/agent/api/specfile"
 	"orch/fsm"
 	"orch/fsm/appspec"
@@ -48,9 +49,9 @@ func (l *pipeListener) Accept() (net.Conn, error) {
 
 func (l *pipeListener) transport() *http.Transport {
 	return &http.Transport{DisableKeepAlives: true, DialContext: func(context.Context, string, string) (net.Conn, error) {
-		client, server := net.Pipe()
+		client, accepted := net.Pipe()
 		select {
-		case l.conns <- server:
+		case l.conns <- accepted:
 			return client, nil
 		case <-l.closed.Done():
 			return nil, net.ErrClosed
@@ -73,11 +74,11 @@ type testCluster struct {
 type testNode struct {
 	*testCluster
 	// These are nil. They stand in for the methods that no test calls.
-	api.Proposer
-	api.NodeManager
-	api.LogReader
-	api.LogSearcher
-	api.ImageResolver
+	server.Proposer
+	server.NodeManager
+	server.LogReader
+	server.LogSearcher
+	server.ImageResolver
 
 	number   int
 	listener *pipeListener
@@ -99,9 +100,9 @@ func startCluster(t testing.TB, role fsm.Role) *testCluster {
 		n, ip := &testNode{testCluster: c, number: i, listener: newPipeListener()}, fmt.Sprint("127.0.0.", i)
 		c.nodes, byAddr[ip+":1"] = append(c.nodes, n), n
 		c.commit(fsm.PutNode{Node: fsm.Node{ID: n.Report().Node, Addr: ip, APIAddr: ip + ":1", RaftAddr: ip + ":2"}})
-		server := api.New(api.Backend{State: n, Proposer: n, Nodes: n, Status: n, Logs: n, LogSearch: n, ImageResolver: n},
-			slog.New(slog.DiscardHandler), api.WithIdentify(n.identify))
-		running.Go(func() { server.Run(t.Context(), n.listener) })
+		srv := server.New(server.Backend{State: n, Proposer: n, Nodes: n, Status: n, Logs: n, LogSearch: n, ImageResolver: n},
+			slog.New(slog.DiscardHandler), server.WithIdentify(n.identify))
+		running.Go(func() { srv.Run(t.Context(), n.listener) })
 	}
 	c.apply("web", 1)
 	c.apply("web", 2)

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"orch/agent/api"
+	"orch/agent/api/server"
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
 	"orch/fsm/appspec"
@@ -28,7 +29,7 @@ func TestStatusShowsTheNextCheckpoints(t *testing.T) {
 
 func TestScopedUserSeesOnlyTheirNextCheckpoints(t *testing.T) {
 	c := clitest.ServeRelease(t, "")
-	client := clitest.ServeScopedUser(t, c, func(*api.Backend) {})
+	client := clitest.ServeScopedUser(t, c, func(*server.Backend) {})
 	spec := appspec.Spec{Name: "staging-app", Project: "staging", Image: "app:1", Private: true,
 		Separated: appspec.Separated{Services: map[string]string{"app": "staging-app"}}}
 	c.Commit(fsm.PutService{Spec: spec.WithDefaults()})

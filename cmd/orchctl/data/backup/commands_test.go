@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"orch/agent/api"
+	"orch/agent/api/server"
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
 )
@@ -68,7 +69,7 @@ func TestBackupInitAsksBeforeCreatingForAGivenPassword(t *testing.T) {
 	backend := l.Backend()
 	backend.Backups = &access
 	go func() {
-		done <- api.New(backend, slog.New(slog.DiscardHandler), api.WithIdentify(clitest.IdentifyAsAdmin)).Run(t.Context(), socket)
+		done <- server.New(backend, slog.New(slog.DiscardHandler), server.WithIdentify(clitest.IdentifyAsAdmin)).Run(t.Context(), socket)
 	}()
 	t.Cleanup(func() { <-done })
 	t.Setenv("ORCH_ADDR", "./backups.sock")

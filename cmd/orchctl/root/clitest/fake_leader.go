@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/agent/api/server"
 	"orch/agent/cluster/pki"
 	"orch/agent/cluster/snapshot"
 	"orch/fsm"
@@ -27,9 +28,9 @@ type FakeLeader struct {
 	*fsm.Store
 
 	// These are nil. They stand in for the methods that no test calls.
-	api.Upgrader
-	api.KeyManager
-	api.ImageResolver
+	server.Upgrader
+	server.KeyManager
+	server.ImageResolver
 	Mu            sync.Mutex
 	IsLeader      bool
 	LeaderName    string
@@ -186,8 +187,8 @@ func (l *FakeLeader) Exec(_ context.Context, o api.ExecRequest, streams api.Exec
 }
 func (l *FakeLeader) Suspect(api.RowRef) {}
 
-func (l *FakeLeader) Backend() api.Backend {
-	return api.Backend{
+func (l *FakeLeader) Backend() server.Backend {
+	return server.Backend{
 		State: l, Proposer: l, Upgrader: l, Joiner: l, Nodes: l, Quorum: l,
 		Status: l, Logs: l, Executor: l, Snapshots: l, Prober: l, Keys: l, Unsealer: l, ImageResolver: l,
 	}
@@ -234,7 +235,8 @@ func ServeFakeLeader(t *testing.T) *FakeLeader {
 	ctx, stop := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() {
-		done <- api.New(l.Backend(), slog.New(slog.DiscardHandler), api.WithIdentify(IdentifyAsAdmin)).Run(ctx, socket)
+		srv := server.New(l.Backend(), slog.New(slog.DiscardHandler), server.WithIdentify(IdentifyAsAdmin))
+		done <- srv.Run(ctx, socket)
 	}()
 	t.Cleanup(func() {
 		stop()

@@ -9,13 +9,14 @@ import (
 	"testing"
 
 	"orch/agent/api"
+	"orch/agent/api/server"
 	"orch/fsm"
 	"orch/fsm/appspec"
 )
 
 // declaredVolumes has the VOLUMEs of each known image.
 type declaredVolumes struct {
-	api.ImageResolver
+	server.ImageResolver
 	paths map[string][]string
 }
 
@@ -44,7 +45,7 @@ func ServeImageVolumes(t *testing.T, level int) *FakeLeader {
 	t.Setenv("ORCH_ADDR", "./images.sock")
 	done := make(chan error, 1)
 	go func() {
-		done <- api.New(backend, slog.New(slog.DiscardHandler), api.WithIdentify(IdentifyAsAdmin)).Run(t.Context(), socket)
+		done <- server.New(backend, slog.New(slog.DiscardHandler), server.WithIdentify(IdentifyAsAdmin)).Run(t.Context(), socket)
 	}()
 	t.Cleanup(func() {
 		if err := <-done; err != nil {
@@ -56,7 +57,7 @@ func ServeImageVolumes(t *testing.T, level int) *FakeLeader {
 
 // MovingTag resolves every name to the image that a test has stored.
 type MovingTag struct {
-	api.ImageResolver
+	server.ImageResolver
 	atomic.Value
 }
 
@@ -78,7 +79,7 @@ func ServeMovingTag(t *testing.T) (*FakeLeader, *MovingTag) {
 	t.Setenv("ORCH_ADDR", "./tag.sock")
 	done := make(chan error, 1)
 	go func() {
-		done <- api.New(backend, slog.New(slog.DiscardHandler), api.WithIdentify(IdentifyAsAdmin)).Run(t.Context(), socket)
+		done <- server.New(backend, slog.New(slog.DiscardHandler), server.WithIdentify(IdentifyAsAdmin)).Run(t.Context(), socket)
 	}()
 	t.Cleanup(func() {
 		if err := <-done; err != nil {

@@ -13,12 +13,13 @@ import (
 	"testing"
 
 	"orch/agent/api"
+	"orch/agent/api/server"
 	"orch/fsm"
 	"orch/fsm/appspec"
 )
 
 // ServeScopedUser adds the isolated project staging, and makes orchctl an admin who is scoped to it.
-func ServeScopedUser(t *testing.T, c *VolumeCluster, configure func(*api.Backend)) *api.Client {
+func ServeScopedUser(t *testing.T, c *VolumeCluster, configure func(*server.Backend)) *api.Client {
 	t.Helper()
 	c.Commit(fsm.PutProject{Name: "staging", Isolated: true, Settings: fsm.ProjectSettings{Hosts: []string{"*.staging.test"}, Ports: []int{6000, 6001}}})
 	c.Commit(fsm.Grant{User: fsm.User{Name: "ci", Role: fsm.RoleAdmin, Key: "k", Projects: "staging"}})
@@ -30,11 +31,11 @@ func ServeScopedUser(t *testing.T, c *VolumeCluster, configure func(*api.Backend
 	backend := c.Backend()
 	backend.Volumes = new(c.Access("n1", peers))
 	configure(&backend)
-	server := api.New(backend, slog.New(slog.DiscardHandler), api.WithIdentify(func(*http.Request) api.Identity {
+	srv := server.New(backend, slog.New(slog.DiscardHandler), server.WithIdentify(func(*http.Request) api.Identity {
 		return api.Identity{Name: "ci", Role: fsm.RoleAdmin, Projects: "staging"}
 	}))
 	var running sync.WaitGroup
-	running.Go(func() { server.Run(t.Context(), socket) })
+	running.Go(func() { srv.Run(t.Context(), socket) })
 	t.Cleanup(func() {
 		running.Wait()
 		for _, peer := range peers {
@@ -55,7 +56,7 @@ func ServeProduction(t *testing.T) (check func(t *testing.T, what, output string
 	db, _ := c.View().Service("db")
 	db.Spec.Env, db.Spec.Jobs = map[string]string{"PASSWORD": "hunter2"}, map[string]appspec.Job{"report": {Schedule: "0 0 * * *", Command: []string{"hunter2"}}}
 	c.Commit(fsm.PutService{Spec: db.Spec}, fsm.KeepImage{Key: "1:ab", Name: "img:1"})
-	ServeScopedUser(t, c, func(*api.Backend) {})
+	ServeScopedUser(t, c, func(*server.Backend) {})
 	production := func() string {
 		c.SyncNodes()
 		v := *c.View()
@@ -82,9 +83,9 @@ func ServeProduction(t *testing.T) (check func(t *testing.T, what, output string
 
 // fakeContent is a node's engine and bundle store. The engine has production's build, and every bundle exists.
 type fakeContent struct {
-	api.ImageResolver
-	api.ImageSource
-	api.ImageReceiver
+	server.ImageResolver
+	server.ImageSource
+	server.ImageReceiver
 	api.BundleStore
 }
 
@@ -120,7 +121,7 @@ func ServeStaging(t *testing.T) (*VolumeCluster, *api.Client) {
 		fsm.PutService{Spec: appspec.Spec{Name: "staging-old", Project: "shop", Image: "img:1", Private: true}.WithDefaults()})
 	c.WriteFile("n1", "staging-orphan", "secret", "of a removed service")
 	c.SyncNodes()
-	return c, ServeScopedUser(t, c, func(b *api.Backend) {
+	return c, ServeScopedUser(t, c, func(b *server.Backend) {
 		b.ImageResolver = fakeContent{}
 		b.ImageSource = fakeContent{}
 		b.ImageReceiver = fakeContent{}

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"orch/agent/api"
+	"orch/agent/api/server"
 	"orch/agent/storage/volumecopy"
 	"orch/agent/storage/volumedir"
 	"orch/fsm"
@@ -219,8 +220,8 @@ func NewVolumeCluster(t *testing.T) *VolumeCluster {
 		backend := c.Backend()
 		access := c.Access(id, peers)
 		backend.Proposer, backend.Volumes = c, &access
-		server := api.New(backend, slog.New(slog.DiscardHandler), api.WithIdentify(adminOrNode))
-		running.Go(func() { server.Run(ctx, socket) })
+		srv := server.New(backend, slog.New(slog.DiscardHandler), server.WithIdentify(adminOrNode))
+		running.Go(func() { srv.Run(ctx, socket) })
 	}
 	changes, unsubscribe := c.Subscribe()
 	running.Go(func() {
