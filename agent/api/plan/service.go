@@ -276,3 +276,178 @@ func failedRevisionNote(v *fsm.State, p Plan) string {
 	}
 	return fmt.Sprintf("revision %d has failed: see 'orchctl history %s', then apply a fix or run 'orchctl restart %[2]s'", p.Base, p.Service)
 }
+
+// PlanBefore describes how an apply affects a service's before command.
+type PlanBefore struct {
+	// Runs is set if the new revision starts the command.
+	Runs bool   `json:"runs"`
+	Note string `json:"note,omitempty"`
+	// Failed is set if the command has failed, and only a restart would run it again.
+	Failed bool `json:"failed,omitempty"`
+	// Warning is set if a command is running and this apply stops it or waits for it.
+	Warning string `json:"warning,omitempty"`
+}
+
+// stateAfterUpdate is StateWithSpec with the revision that an apply would create.
+func stateAfterUpdate(v *fsm.State, spec appspec.Spec, image fsm.Image, restart bool) *fsm.State {
+	c := fsm.PutService{Spec: spec, ImageID: image.ID, Fingerprint: image.Fingerprint, Digest: image.Digest, Shadowed: true,
+		DataFrom: spec.Source.DataFrom}
+	if restart {
+		c.Restart = "plan"
+	}
+	after, _ := Try(v, c)
+	return after
+}
+
+func planBefore(v, after *fsm.State, spec appspec.Spec) *PlanBefore {
+	old, _ := v.Service(spec.Name)
+	sv, _ := after.Service(spec.Name)
+	var p PlanBefore
+	continues := after.TaskWanted(sv)
+
+	isRunning := v.TaskWanted(old) || (old.Task.Phase == fsm.Running && v.AtLevel() >= fsm.TaskLevel)
+	if isRunning && !continues {
+		r := old.TaskRevision()
+		p.Warning = fmt.Sprintf("the before command of revision %d is still running on %s; it gets its stop signal, and is killed after %s",
+			r.Number, old.Task.Node, appspec.FormatDuration(time.Duration(r.Spec.Grace)))
+	}
+
+	switch {
+	case len(spec.Before) == 0 && p.Warning == "":
+		return nil
+	case len(spec.Before) == 0:
+	case continues:
+		p.Note = fmt.Sprintf("is running on %s, and continues", sv.Task.Node)
+	case sv.NeedsBeforeTask() && sv.Task.Build == sv.Newest().TaskID() && sv.Task.Failed():
+		p.Failed, p.Note = true, "has failed and does not run again; --force runs it"
+	case sv.NeedsBeforeTask() && spec.BeforeTimeout != 0:
+		p.Runs, p.Note = true, fmt.Sprintf("runs first, for at most %s", appspec.FormatDuration(time.Duration(spec.BeforeTimeout)))
+	case sv.NeedsBeforeTask():
+		p.Runs, p.Note = true, "runs first, with no time limit"
+	case v.AtLevel() < fsm.TaskLevel:
+		p.Note = "does not run: until 'orchctl upgrade --finish' it runs only for new containers"
+	default:
+		p.Note = "does not run: neither it nor the containers change"
+	}
+
+	if volume, single := after.SingleWriter(sv.Spec); single && p.Runs && len(v.VolumeRows(volume)) > 0 {
+		p.Note += fmt.Sprintf(", while the running container has volume %s too", volume)
+	}
+
+	return &p
+}
+
+// PlanPortMove is a container that is replaced by one on another port, so that its own can be
+// published.
+type PlanPortMove struct {
+	Service string `json:"service"`
+	Number  int    `json:"number"`
+	Port    int    `json:"port"`
+	// Pause is set if requests for its service wait until the new container is healthy.
+	Pause bool `json:"pause,omitempty"`
+}
+
+// planPortMoves lists the containers of other services that spec displaces. after is v with spec
+// applied.
+func planPortMoves(v, after *fsm.State, spec appspec.Spec) (moves []PlanPortMove) {
+	if !spec.PublishesContainerPort() {
+		return nil
+	}
+
+	displaced := func(c fsm.Container) bool {
+		restartsOnSamePort := c.NextNode != "" && c.NextPort == 0
+		needsPort := c.Desired == fsm.Running || restartsOnSamePort
+		if c.Service == spec.Name || !needsPort {
+			return false
+		}
+		return after.PortOwner(c.Port) == spec.Name && v.PortOwner(c.Port) != spec.Name
+	}
+
+	for _, c := range v.Containers {
+		if !displaced(c) {
+			continue
+		}
+
+		sv, _ := v.Service(c.Service)
+		if sv.Spec.RunOnce { // it keeps its port until it has finished
+			continue
+		}
+
+		rows := v.Rows(c.Service)
+		staying := slices.DeleteFunc(slices.Clone(rows), displaced)
+		pause := v.StopsFirst(sv.Spec) && pauses(sv.Spec, len(rows)-len(staying), len(rows))
+		moves = append(moves, PlanPortMove{c.Service, c.Number, c.Port, pause})
+	}
+
+	return moves
+}
+
+// nextPorts predicts the ports of the next n containers. Past the end of the range it gives 0,
+// which leaves the port open.
+func nextPorts(v *fsm.State, base, n int) []int {
+	ports, unavailable := make([]int, n), v.UnavailablePorts()
+	port := base
+	for _, c := range v.Containers {
+		port = max(port, c.Port, c.NextPort)
+	}
+	for i := 0; i < n && port <= appspec.MaxPort; port++ {
+		if !unavailable[port] {
+			ports[i] = port
+			i++
+		}
+	}
+	return ports
+}
+
+// PlanStaleAlias is a name that containers may have in /etc/hosts for another service. That file is
+// written when a container is created, and takes precedence over DNS.
+type PlanStaleAlias struct {
+	Alias string `json:"alias"`
+	// Previous is the service that the name has meant so far.
+	Previous string `json:"previous"`
+	// Services must be restarted to resolve the alias.
+	Services []string `json:"services"`
+}
+
+// planStaleAliases lists the aliases that spec adds and that running containers of its project know
+// as a name of another service.
+func planStaleAliases(v *fsm.State, spec appspec.Spec) (out []PlanStaleAlias) {
+	old, _ := v.Service(spec.Name)
+	for _, alias := range spec.Aliases {
+		if slices.Contains(old.Spec.Aliases, alias) {
+			continue
+		}
+
+		stale := PlanStaleAlias{Alias: alias, Previous: previousAliasOwner(v, spec, alias)}
+		moved := stale.Previous != ""
+		if _, isService := v.Service(alias); !moved && isService && alias != spec.Name {
+			stale.Previous = alias
+		}
+
+		for _, sv := range v.Services {
+			knowsName := moved || (stale.Previous != "" && !sv.Spec.ResolvesOtherProjectsByDNS())
+			if knowsName && sv.Spec.Project == spec.Project && !sv.Removing && len(v.Rows(sv.Name)) > 0 {
+				stale.Services = append(stale.Services, sv.Name)
+			}
+		}
+		if len(stale.Services) > 0 {
+			out = append(out, stale)
+		}
+	}
+
+	return out
+}
+
+// previousAliasOwner returns another service of the project that had an alias in an earlier
+// revision, or "".
+func previousAliasOwner(v *fsm.State, spec appspec.Spec, alias string) string {
+	for _, sv := range v.Services {
+		hadAlias := func(r fsm.Revision) bool {
+			return r.Spec.Project == spec.Project && slices.Contains(r.Spec.Aliases, alias)
+		}
+		if sv.Name != spec.Name && slices.ContainsFunc(sv.Revisions, hadAlias) {
+			return sv.Name
+		}
+	}
+	return ""
+}
