@@ -37,7 +37,10 @@ func ServeImageVolumes(t *testing.T, level int) *FakeLeader {
 	l := ServeFakeLeader(t)
 	SetLevelTo(t, l, level)
 	backend := l.Backend()
-	backend.ImageResolver = declaredVolumes{paths: map[string][]string{"plain": nil, "data": {"/data"}, "more": {"/cache", "/data", "/data/sub"}}}
+	images := declaredVolumes{paths: map[string][]string{
+		"plain": nil, "data": {"/data"}, "more": {"/cache", "/data", "/data/sub"},
+	}}
+	backend.ImageResolver, backend.ImageVolumes = images, images
 	socket, err := net.Listen("unix", "images.sock")
 	if err != nil {
 		t.Fatal(err)
