@@ -2,6 +2,7 @@ package root
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"orch/agent/api"
@@ -21,7 +22,7 @@ func (a *app) checkRelease(ctx context.Context, c *api.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
 	report, err := c.Report(ctx)
-	if err != nil && ctx.Err() != nil { // the command would only wait as long again
+	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) { // the command would only wait as long again
 		return err
 	}
 	if err != nil || report.Node == "" {

@@ -11,7 +11,8 @@ import (
 	"orch/cmd/orchctl/root/clitest"
 )
 
-const psResponse = `[{"service":"acts","number":3,"node":"n1","addr":"127.0.0.1:8002","port":8002,"status":false,"turn":1,"exact_turn":true,"generation":2,"phase":"pending","image":"acts:1","reason":"exit code 1"}]`
+const psResponse = `[{"service":"acts","number":3,"node":"n1","addr":"127.0.0.1:8002","port":8002,"status":false,"turn":1,"exact_turn":true,"generation":2,` +
+	`"phase":"pending","state":"pending","image":"acts:1","reason":"exit code 1"}]`
 
 func TestLocalNodeIsFoundPastStaleSocket(t *testing.T) {
 	t.Chdir(t.TempDir())
@@ -32,7 +33,7 @@ func TestLocalNodeIsFoundPastStaleSocket(t *testing.T) {
 	}
 	lines := strings.Split(strings.TrimSpace(out), "\n")
 	if len(lines) != 2 || strings.Join(strings.Fields(lines[0]), " ") != "CONTAINER STATE RESTARTS AGE NODE PORT STATUS TURN GENERATION PHASE IMAGE REASON" ||
-		strings.Join(strings.Fields(lines[1]), " ") != "acts/3 pending - - n1 8002 False 1 2 pending acts:1 exit code 1" {
+		strings.Join(strings.Fields(lines[1]), " ") != "acts/3 pending 0 - n1 8002 False 1 2 pending acts:1 exit code 1" {
 		t.Errorf("ps printed\n%s", out)
 	}
 	t.Setenv("ORCH_ADDR", filepath.Join("run", "node2", "orchd.sock"))
