@@ -3,6 +3,11 @@ package control
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -13,6 +18,7 @@ import (
 	"orch/agent/control/probe"
 	"orch/fsm"
 	"orch/fsm/appspec"
+	"orch/scripts/testkit/testutil"
 )
 
 // withHealthCheck runs test on three nodes with three containers that use health check h.
@@ -262,4 +268,296 @@ func TestDefaultPath404IsHealthyUnlessOlderBuildHadIt(t *testing.T) {
 	if s.UsesDefaultHealthCheck() || !unnamed.UsesDefaultHealthCheck() {
 		t.Error("health.type: http must require a 2xx status")
 	}
+}
+
+func TestReasonQuotesWholeLinesFromTheEndOfTheOutput(t *testing.T) {
+	const cause = "curl: (22) The requested URL returned error: 503"
+	for output, want := range map[string]string{
+		"":             "",
+		"not\tready\n": "not ready",
+		strings.Repeat("0 --:--:-- ", 20) + "\nretrying\n" + cause + "\n\n": "retrying " + cause,
+	} {
+		if got := lastLines(output); got != want {
+			t.Errorf("lastLines(%q) = %q, want %q", output, got, want)
+		}
+	}
+}
+
+func TestProbeReasonsHaveNoSecretsOrEscapes(t *testing.T) {
+	grpc := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/grpc")
+		w.Header().Set("Grpc-Status", "14")
+		w.Header().Set("Grpc-Message", "%1B[31mdenied:%0Ah%C3%BCnter2 horse")
+	}))
+	grpc.Config.Protocols = new(http.Protocols)
+	grpc.Config.Protocols.SetUnencryptedHTTP2(true)
+	grpc.Start()
+	defer grpc.Close()
+	notHTTP := testutil.Serve(t, func(c *net.TCPConn) {
+		c.Read(make([]byte, 1))
+		fmt.Fprint(c, "denied: hünter2 horse\r\n\r\n")
+		io.Copy(io.Discard, c)
+	})
+	secrets := appspec.Spec{SecretEnv: map[string]string{"PASSWORD": "hünter2 horse"}}
+	v := &fsm.State{}
+	v.Services = []fsm.Service{{Name: "shop", Revisions: []fsm.Revision{{Spec: secrets}}}}
+	for _, tc := range []struct {
+		addr string
+		spec appspec.Spec
+		want string
+	}{
+		{grpc.Listener.Addr().String(), appspec.Spec{Protocol: appspec.HTTP2}, "gRPC health check returned Unavailable: denied: (secret)"},
+		{notHTTP, appspec.Spec{Health: appspec.Health{Path: "/"}}, "malformed HTTP status code"},
+	} {
+		c := New(Config{DialAddr: func(*fsm.State, fsm.Container) string { return tc.addr }}, nil, nil, nil, nil, nil)
+		if err := c.probePort(t.Context(), v, fsm.Container{Service: "shop"}, tc.spec, time.Minute); err == nil || err.Error() != tc.want {
+			t.Errorf("probe result = %q, want %q", err, tc.want)
+		}
+		c.prober.Close()
+	}
+}
+
+// deployWithCheck applies a new build of acts, and sets the result of all health commands.
+func deployWithCheck(c *fakeCluster, image string, h appspec.Health,
+	result func(row fsm.Container) (ExecResult, error)) {
+	setHealthCommand(c, result)
+	c.mustPropose(fsm.PutService{Spec: appspec.Spec{Name: "acts", Image: image, Health: h, Scale: appspec.Scale{Min: 2}}.WithDefaults()})
+}
+
+func TestCheckThatNeverPassedIsIgnoredUntilABuildPassesIt(t *testing.T) {
+	withTwoNodesAndLeader(t, func(c *fakeCluster) {
+		h := appspec.Health{Command: []string{"check"}, IgnoreAfter: appspec.Duration(10 * time.Second)}
+		result := func(row fsm.Container) (ExecResult, error) {
+			if row.Image == "fixed" {
+				return ExecResult{}, nil
+			}
+			return ExecResult{Code: 1, Output: "wrong URL"}, nil
+		}
+		deployWithCheck(c, "broken", h, result)
+		c.holdsFor(9*time.Second, "it may still be starting", healthyRows(0))
+		c.waitUntil(time.Minute, "it serves anyway", revisionIs(1, fsm.Good))
+		c.holdsFor(2*time.Minute, "no container is replaced", c.sameGenerations(c.generations()))
+		if want := "serves without it: health.command exited with code 1: wrong URL"; strings.Count(c.dump(), want) != 2 {
+			t.Errorf("want an event %q for each container:\n%s", want, c.dump())
+		}
+		deployWithCheck(c, "fixed", h, result)
+		c.waitUntil(2*time.Minute, "a build that passes", revisionIs(2, fsm.Good))
+		deployWithCheck(c, "broken-again", h, result)
+		c.waitUntil(2*time.Minute, "a later one has to pass too", revisionIs(3, fsm.Failed))
+	})
+}
+
+func TestFallbackReplacesMissingHealthCommand(t *testing.T) {
+	for name, tc := range map[string]struct {
+		health appspec.Health
+		result ExecResult
+		err    error
+	}{
+		"no HEALTHCHECK":  {appspec.Health{Type: appspec.HealthImage}, ExecResult{}, ErrNoHealthCommand},
+		"missing program": {appspec.Health{Command: []string{"curl"}, IgnoreAfter: appspec.Duration(time.Hour)}, ExecResult{Code: exitNotFound}, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withTwoNodesAndLeader(t, func(c *fakeCluster) {
+				tc.health.Fallback, tc.health.Path = appspec.HealthHTTP, "/health"
+				deployWithCheck(c, "acts:1", tc.health, func(fsm.Container) (ExecResult, error) { return tc.result, tc.err })
+				c.waitUntil(5*time.Second, "healthy", healthyRows(2))
+				c.net.container("b:8001").setFaults(true, false)
+				c.waitUntil(2*aloneLimit, "the fallback finds a failure", func(v *fsm.State) bool {
+					return mustRow(t, c, 2).Generation > 1
+				})
+			})
+		})
+	}
+}
+
+func TestFailingImageCheckIsNamed(t *testing.T) {
+	withTwoNodesAndLeader(t, func(c *fakeCluster) {
+		deployWithCheck(c, "acts:1", appspec.Health{Type: appspec.HealthImage},
+			func(fsm.Container) (ExecResult, error) {
+				return ExecResult{Code: exitNotFound, Output: "curl: not found"}, nil
+			})
+		c.waitUntil(time.Minute, "the reason", func(*fsm.State) bool {
+			return strings.Contains(c.dump(), "the image's HEALTHCHECK exited with code 127: curl: not found")
+		})
+	})
+}
+
+func TestFailingCheckIsShownBeforeALongStartDeadline(t *testing.T) {
+	withTwoNodesAndLeader(t, func(c *fakeCluster) {
+		h := appspec.Health{Command: []string{"check"}, StartTimeout: appspec.Duration(10 * time.Minute)}
+		deployWithCheck(c, "acts:1", h, func(fsm.Container) (ExecResult, error) { return ExecResult{Code: 1, Output: "no database"}, nil })
+		c.waitUntil(time.Minute, "the first container shows the failure", func(v *fsm.State) bool {
+			row, _ := v.Container("acts", 1)
+			return row.Generation == 1 && row.Reason == "not healthy yet: health.command exited with code 1: no database"
+		})
+		c.holdsFor(time.Minute, "no container is replaced", c.sameGenerations(c.generations()))
+	})
+}
+
+func withTwoNodesAndLeader(t *testing.T, test func(c *fakeCluster)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, "a", "b")
+		defer c.startDefaultRunners("a", "b")()
+		_, stop := c.startLeader("a")
+		defer stop()
+		test(c)
+	})
+}
+
+func TestNewLeaderKeepsIgnoringACheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, "a", "b")
+		defer c.startDefaultRunners("a", "b")()
+		_, stop := c.startLeader("a")
+		deployWithCheck(c, "broken", appspec.Health{Command: []string{"check"}, IgnoreAfter: appspec.Duration(10 * time.Second)},
+			func(fsm.Container) (ExecResult, error) { return ExecResult{Code: 1}, nil })
+		c.waitUntil(time.Minute, "it serves anyway", healthyRows(2))
+		unchanged := c.sameGenerations(c.generations())
+		stop()
+		_, stop = c.startLeader("b")
+		defer stop()
+		c.holdsFor(time.Minute, "no container is replaced", unchanged)
+	})
+}
+
+// socketCluster has one container on node a, and counts the connections of all nodes to it.
+type socketCluster struct {
+	*fakeCluster
+	connections atomic.Int64
+	// ownerFault, if set, replaces the owner's response to CheckFrom.
+	ownerFault atomic.Pointer[func(context.Context) error]
+	isBlind    atomic.Bool // the owner cannot see the sockets
+	stopLeader func()
+}
+
+func (c *socketCluster) newControl(node string) *Control {
+	ctl := c.fakeCluster.newControl(node)
+	ctl.prober = probe.New(func(ctx context.Context, network, addr string) (net.Conn, error) {
+		c.connections.Add(1)
+		return c.net.dial(ctx, network, addr)
+	})
+
+	ctl.cfg.ListensOnNetwork = func(_ context.Context, row fsm.Container, _ int) bool {
+		return !c.isBlind.Load() && c.net.container(rowAddr(row)) != nil
+	}
+	ctl.cfg.CheckFrom = func(ctx context.Context, row fsm.Container, check Check) error {
+		if fault := c.ownerFault.Load(); fault != nil {
+			return (*fault)(ctx)
+		}
+		return c.newControl(row.Node).RunCheck(ctx, row, check)
+	}
+	return ctl
+}
+
+func (c *socketCluster) elect(node string) {
+	c.stopLeader()
+	c.stopLeader = runControl(c.t, c.newControl(node), true)
+}
+
+func (c *socketCluster) connectionsInMinute() int64 {
+	c.t.Helper()
+	before := c.connections.Load()
+	c.holdsFor(time.Minute, "it serves", firstGenerationsServe(1))
+	return c.connections.Load() - before
+}
+
+func withDatabase(t *testing.T, leader string, spec appspec.Spec, test func(c *socketCluster)) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &socketCluster{fakeCluster: newFakeCluster(t, "a", "b"), stopLeader: func() {}}
+		defer c.startDefaultRunners("a", "b")()
+		setHealthCommand(c.fakeCluster, func(fsm.Container) (ExecResult, error) { return ExecResult{}, ErrNoHealthCommand })
+		c.elect(leader)
+		defer func() { c.stopLeader() }()
+
+		c.mustPropose(fsm.PutService{Spec: spec})
+		c.waitUntil(time.Minute, "it serves", healthyRows(1))
+		if node := mustRow(t, c.fakeCluster, 1).Node; node != "a" {
+			t.Fatalf("the container is on node %s, want a", node)
+		}
+
+		test(c)
+	})
+}
+
+func databaseSpec() appspec.Spec {
+	s := composeSpec("acts")
+	s.Protocol = appspec.TCP
+	return s
+}
+
+func TestGuessedCheckConnectsOnlyUntilItHasPassed(t *testing.T) {
+	fallback := databaseSpec()
+	fallback.Health.Type, fallback.Health.Fallback = appspec.HealthImage, appspec.HealthTCP
+
+	for name, tt := range map[string]struct {
+		spec            appspec.Spec
+		leader, another string
+	}{
+		"on the leader":      {databaseSpec(), "a", "b"},
+		"on a follower":      {databaseSpec(), "b", "a"},
+		"a fallback":         {fallback, "a", "a"},
+		"taken for HTTP/1.1": {composeSpec("acts"), "b", "a"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withDatabase(t, tt.leader, tt.spec, func(c *socketCluster) {
+				idle := c.connectionsInMinute()
+				c.elect(tt.another)
+				if afterElection := c.connectionsInMinute(); idle != 0 || afterElection != 0 {
+					c.t.Errorf("%d connections while idle and %d under a new leader, want none", idle, afterElection)
+				}
+
+				addr := rowAddr(mustRow(c.t, c.fakeCluster, 1))
+				c.net.stop(addr)
+				c.waitUntil(3*time.Second, "the closed port is noticed", func(v *fsm.State) bool {
+					return v.Containers[0].Health() == fsm.RowPortClosed
+				})
+
+				c.net.start(addr)
+				c.waitUntil(3*time.Second, "back in rotation", healthyRows(1))
+			})
+		})
+	}
+}
+
+func TestGuessedCheckConnectsIfOwnerSeesNoSockets(t *testing.T) {
+	failWith := func(fault func(context.Context) error) func(*socketCluster) {
+		return func(c *socketCluster) { c.ownerFault.Store(&fault) }
+	}
+
+	for name, disturb := range map[string]func(*socketCluster){
+		"a remote engine":    func(c *socketCluster) { c.isBlind.Store(true) },
+		"an earlier release": failWith(func(context.Context) error { return errProbeUnavailable }),
+		"no response": failWith(func(ctx context.Context) error {
+			<-ctx.Done()
+			return ctx.Err()
+		}),
+		"a dead orchd": func(c *socketCluster) {
+			c.locked(func() { c.gossip["a"], c.apiDown["a"] = "dead", true })
+			c.waitUntil(time.Minute, "the node is dead", func(v *fsm.State) bool { return isDown(v.Nodes[0].Status) })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withDatabase(t, "b", databaseSpec(), func(c *socketCluster) {
+				disturb(c)
+				if n := c.connectionsInMinute(); n < 55 {
+					c.t.Errorf("%d connections in a minute, want one each second", n)
+				}
+
+				c.net.stop(rowAddr(mustRow(c.t, c.fakeCluster, 1)))
+				c.waitUntil(3*time.Second, "the closed port is noticed", healthyRows(0))
+			})
+		})
+	}
+}
+
+func TestWrittenTCPCheckKeepsConnecting(t *testing.T) {
+	spec := databaseSpec()
+	spec.Health.Silence = 0
+
+	withDatabase(t, "b", spec, func(c *socketCluster) {
+		if n := c.connectionsInMinute(); n < 55 {
+			c.t.Errorf("%d connections in a minute, want one each second", n)
+		}
+	})
 }

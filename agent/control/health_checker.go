@@ -11,6 +11,7 @@ import (
 	"orch/agent/control/health"
 	"orch/agent/control/probe"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // healthChecker is the loop that probes every container at each interval and proposes the resulting
@@ -334,4 +335,231 @@ func (h *healthChecker) recordFirstRound(ctx context.Context) error {
 	resolved, err := h.propose(ctx, Action{note, "first round"})
 	h.firstRoundRecorded = resolved
 	return err
+}
+
+// rowKey identifies one generation of a row.
+type rowKey struct {
+	service    string
+	number     int
+	generation uint64
+}
+
+func rowKeyOf(c fsm.Container) rowKey { return rowKey{c.Service, c.Number, c.Generation} }
+
+type serviceKey struct {
+	service string
+	added   int64 // distinguishes services that had the same name
+}
+
+// rowWatch tracks the health checks of one generation.
+type rowWatch struct {
+	row      fsm.Container
+	nodeDown bool
+	history  health.History
+
+	next        time.Time // when the next probe is due
+	last        time.Time // when the last probe started
+	busy        bool      // a probe or second opinion is in flight
+	reprobe     bool      // it was suspected while busy
+	unavailable bool      // the last probe could not be run
+	rateLimit   rateLimit
+
+	round       uint64    // of the probe in flight
+	resultRound uint64    // of the latest result
+	heldUntil   time.Time // when the hold on its failure expires
+
+	lastServed      int64  // when (ms) a request is last known to have succeeded
+	lastFailure     string // the reason, even if it was excused
+	ignoredRecorded bool
+
+	serving  sideProbe[health.Serving]
+	stuck    sideProbe[bool]
+	loopback sideProbe[bool]
+	reach    sideProbe[fsm.Reach]
+
+	servingReach servingReach
+}
+
+// observation returns the history of the checks, with the results of the side probes.
+func (w *rowWatch) observation() health.History {
+	h := w.history
+	h.Serving = w.serving.latest()
+	h.OnLoopback = w.loopback.latest()
+	return h
+}
+
+// syncWatches starts watching new generations immediately and drops the watches of old ones.
+func (h *healthChecker) syncWatches(v *fsm.State, now time.Time) {
+	live := make(map[rowKey]bool, len(v.Containers))
+	for _, row := range v.Containers {
+		if row.Observed != fsm.Running || row.Desired != fsm.Running {
+			continue
+		}
+
+		k := rowKeyOf(row)
+		live[k] = true
+		w := h.watches[k]
+		if w == nil {
+			w = &rowWatch{next: now, history: health.NewHistory(row)}
+			h.watches[k] = w
+		}
+
+		if n, _ := v.Node(row.Node); isDown(n.Status) != w.nodeDown {
+			w.nodeDown, w.next = !w.nodeDown, now // check now whether its containers still respond
+		}
+		w.row = row
+		w.history.NoteRow(row)
+	}
+
+	for k := range h.watches {
+		if !live[k] {
+			delete(h.watches, k)
+		}
+	}
+}
+
+// slowProbeInterval is the longest time between the checks of a container that starts, or serves while unhealthy.
+const slowProbeInterval = 5 * time.Second
+
+// scheduleAfterCheck sets when a row is checked next, and the others whose results would explain its failure.
+func (h *healthChecker) scheduleAfterCheck(w *rowWatch, check health.Check, verdict health.Verdict,
+	before health.History, now time.Time) {
+	nextRound := h.roundStart.Add(h.cfg.Interval)
+	w.next = nextRound
+	if check.Result.Outcome == health.NotRun {
+		return
+	}
+
+	h.slowAfterRateLimit(w, check.Service, check.Result, now)
+	if verdict == health.Unknown {
+		return
+	}
+
+	w.next = nextRound
+	starting := !before.WasHealthy && w.row.Since+startLimit(check.View, w.row) > check.Ended
+	h.scheduleNextProbe(w, check.Service, now, starting)
+
+	gotNoResponse := w.history.WasHealthy && w.history.Fails() && !w.history.Responded()
+	if health.HasFailedCheck(w.row) {
+		h.probeReplicasBy(check.View, w, nextRound)
+	} else if gotNoResponse {
+		h.probeAllBy(nextRound)
+	}
+
+	if w.reprobe {
+		w.next = now
+	}
+}
+
+// scheduleNextProbe sets the time of a row's next probe if that is not the next round. The spec's
+// interval applies only to healthy containers. New, unresponsive and out-of-rotation containers are
+// probed every round, so that limits counted in rounds do not depend on the interval.
+func (h *healthChecker) scheduleNextProbe(w *rowWatch, sv fsm.Service, now time.Time, starting bool) {
+	s := sv.SpecOf(w.row)
+	age := time.Duration(h.cfg.Now()-w.row.Since) * time.Millisecond
+	interval := max(time.Duration(s.Health.Interval), h.cfg.Interval)
+	if starting && w.history.Fails() {
+		w.next = now.Add(max(startProbeDelay(s, w.history, age, interval), w.rateLimit.delayAt(now)))
+		return
+	}
+
+	state := w.row.Health()
+	failsCheck := state == fsm.RowFailingCheck
+	switch {
+	case starting, !w.row.Status, state == fsm.RowUnresponsive, failsCheck && w.history.Passes():
+		return
+	case failsCheck && w.history.Verdict == health.Timeout: // each check that is abandoned may block a worker
+		interval = max(interval, slowProbeInterval)
+	case w.history.Verdict == health.Timeout, age < sv.Spec.SteadyFor():
+		return
+	case w.history.Passes():
+		interval = max(interval, w.rateLimit.delayAt(now))
+	case w.history.Failures == s.Health.Failures: // the next check shows whether it fails alone
+		return
+	case failsCheck:
+		interval = min(interval, slowProbeInterval)
+	}
+	w.next = w.next.Add(max(0, interval-h.cfg.Interval))
+}
+
+// startProbeDelay returns the least time between the checks of a starting container. It grows with its age,
+// so that a start is noticed at most a small part of its duration late.
+func startProbeDelay(s appspec.Spec, o health.History, age, interval time.Duration) time.Duration {
+	if checksOnOwner(s) { // a command competes with the start for the CPU
+		return min(max(fastCommandInterval, age/20), slowProbeInterval)
+	}
+
+	shortest := min(fastProbeInterval, firstProbeInterval+time.Duration(o.Failures-1)*time.Millisecond)
+	delay := max(shortest, min(age/20, interval, slowProbeInterval))
+	if o.Responded() { // the application does work for each check, and may count it against a rate limit
+		delay = max(delay, min(age/4, time.Second))
+	}
+	return delay
+}
+
+// probeReplicasBy makes the replicas of an unhealthy row due by next if their status differs from its last result.
+// That shows whether it fails alone, and ends a shared failure for all of them together.
+func (h *healthChecker) probeReplicasBy(v *fsm.State, w *rowWatch, next time.Time) {
+	for _, row := range v.Rows(w.row.Service) {
+		other := h.watches[rowKeyOf(row)]
+		if other == nil || other.rateLimit.isExceeded || !other.next.After(next) {
+			continue
+		}
+		if row.IsHealthy() != w.history.Passes() {
+			other.next = next
+		}
+	}
+}
+
+// probeAllBy makes every row due by next. It is called when one row does not respond, because the
+// results of the others show whether the container or the leader is at fault.
+func (h *healthChecker) probeAllBy(next time.Time) {
+	for _, w := range h.watches {
+		if w.next.After(next) && !w.rateLimit.isExceeded {
+			w.next = next
+		}
+	}
+}
+
+// An application's rate limiter may count the health checks. Its 429 then says nothing about the container.
+
+const (
+	minRateLimitDelay = 2 * time.Second
+	maxRateLimitDelay = 30 * time.Second
+	// rateLimitMemory is how long checks stay slow after a 429, so that they do not use up the next window too.
+	rateLimitMemory = time.Hour
+)
+
+// rateLimit slows the checks of a container that has responded with 429.
+type rateLimit struct {
+	delay      time.Duration
+	until      time.Time
+	isExceeded bool // by the last check
+}
+
+func (l rateLimit) delayAt(now time.Time) time.Duration {
+	if now.After(l.until) {
+		return 0
+	}
+	return l.delay
+}
+
+func isRateLimited(err error) bool { return probe.ResultOf(err).Code == health.CauseRateLimited }
+
+// slowAfterRateLimit delays a row's next checks if the result is a 429.
+func (h *healthChecker) slowAfterRateLimit(w *rowWatch, sv fsm.Service, result health.Result, now time.Time) {
+	limit := &w.rateLimit
+	limit.isExceeded = result.Code == health.CauseRateLimited
+	if !limit.isExceeded {
+		return
+	}
+
+	if limit.delayAt(now) == 0 {
+		h.cfg.Logger.Warn("slowing health checks after a 429; exempt health.path from the application's rate limit",
+			"service", w.row.Service, "number", w.row.Number)
+	}
+	limit.delay = min(max(2*limit.delayAt(now), minRateLimitDelay), maxRateLimitDelay)
+	limit.until = now.Add(rateLimitMemory)
+
+	w.next = now.Add(max(limit.delay, time.Duration(sv.SpecOf(w.row).Health.Interval)))
 }

@@ -1,7 +1,11 @@
 package control
 
 import (
+	"bytes"
+	"fmt"
+	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -322,6 +326,88 @@ func TestPortConflictPicksNextPort(t *testing.T) {
 		}
 		if !strings.Contains(c.dump(), "port 8002 is in use on a") {
 			t.Error(c.dump())
+		}
+	})
+}
+
+// With more rows than can be probed at once, the most overdue comes first regardless of its
+// position.
+func TestMostOverdueRowIsProbedFirst(t *testing.T) {
+	now := time.Now()
+	h := &healthChecker{watches: map[rowKey]*rowWatch{}}
+	v := &fsm.State{}
+	for i := range maxProbes + 10 {
+		row := fsm.Container{Service: fmt.Sprintf("s%04d", i), Number: 1, Generation: 1}
+		v.Containers = append(v.Containers, row)
+		h.watches[rowKeyOf(row)] = &rowWatch{next: now.Add(-time.Duration(i) * time.Millisecond)}
+	}
+	rows := h.probeOrder(v)
+	if len(rows) != maxProbes+10 || rows[0] != v.Containers[maxProbes+9] || rows[len(rows)-1] != v.Containers[0] {
+		t.Fatalf("%d rows, the first is %s, the last %s", len(rows), rows[0].Service, rows[len(rows)-1].Service)
+	}
+	delete(h.watches, rowKeyOf(rows[0]))
+	if next := h.probeOrder(v); len(next) != len(rows)-1 || next[0] != rows[1] {
+		t.Fatalf("%d rows, the first is %s, with one that is not watched", len(next), next[0].Service)
+	}
+}
+
+func TestHealthyRowsTakeOnePassInEachRound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const rows, rounds = 10, 20
+		c := newFakeCluster(t, "a", "b", "c")
+		defer c.startDefaultRunners("a", "b", "c")()
+		ctl := c.newControl("a")
+		var passes atomic.Int64
+		ctl.cfg.Jitter = func() float64 { passes.Add(1); return 0 } // each pass asks once
+		defer runControl(t, ctl, true)()
+		c.mustPropose(fsm.PutService{Spec: testSpec(rows)})
+		c.waitUntil(time.Minute, "all containers healthy", healthyRows(rows))
+		c.holdsFor(time.Minute, "the rollout ends", healthyRows(rows))
+		passes.Store(0)
+		c.holdsFor(rounds*time.Second, "they stay healthy", healthyRows(rows))
+		if got := passes.Load(); got < rounds-1 || got > rounds+1 {
+			t.Errorf("%d passes in %d rounds, want one in each", got, rounds)
+		}
+	})
+}
+
+func TestStartingContainerIsProbedOften(t *testing.T) {
+	history := health.History{Verdict: health.Refused}
+	for age, pause := time.Duration(0), time.Duration(0); age < 600*time.Millisecond; age += pause {
+		history.Failures++
+		pause = startProbeDelay(testSpec(1), history, age, time.Second)
+		if (age < 100*time.Millisecond && pause > fastProbeInterval/2) || (age > 500*time.Millisecond && pause != fastProbeInterval) {
+			t.Fatalf("at age %v, the next probe is in %v", age, pause)
+		}
+	}
+}
+
+// A container with data waits for its dead node, possibly for days, and fails a check every second.
+func TestDeadNodeDoesNotFillTheLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log bytes.Buffer
+		c := newFakeCluster(t, "a", "b", "c")
+		c.logger = slog.New(slog.NewTextHandler(&log, nil))
+		defer c.startDefaultRunners("a", "b", "c")()
+		_, stop := c.startLeader("a")
+
+		spec := crashingSpec(1)
+		spec.Volumes = []appspec.Volume{{Name: "data", Target: "/data", Scope: appspec.ScopeReplica}}
+		c.mustPropose(fsm.PutService{Spec: spec})
+		c.mustPropose(fsm.ManualScale{Service: "acts", Count: 3})
+		c.waitUntil(time.Minute, "all containers healthy", healthyRows(3))
+
+		row := mustRow(t, c, 2)
+		c.cutLeaderLink(row, false)
+		c.locked(func() { c.apiDown[row.Node], c.gossip[row.Node] = true, "dead" })
+		time.Sleep(10 * time.Minute)
+		stop()
+
+		if node, _ := c.View().Node(row.Node); node.Status != fsm.NodeDead || mustRow(t, c, 2).Node != row.Node {
+			t.Fatalf("want acts/2 to wait for its dead node:\n%s", c.dump())
+		}
+		if lines := strings.Count(log.String(), "\n"); lines > 50 {
+			t.Errorf("the leader logged %d lines in 10 minutes, want at most 50", lines)
 		}
 	})
 }

@@ -1,13 +1,21 @@
 package control
 
 import (
+	"cmp"
+	"context"
 	"maps"
+	"math/rand/v2"
 	"slices"
+	"strings"
+	"syscall"
+	"testing"
 	"time"
 
 	"orch/agent/control/health"
+	"orch/agent/control/probe"
 	"orch/fsm"
 	"orch/fsm/appspec"
+	"orch/scripts/testkit/testutil"
 )
 
 // The promises about containers that run, but fail their health check.
@@ -321,4 +329,297 @@ func (m *clusterModel) findBrokenContainer() (*modelNode, *modelContainer) {
 		}
 	}
 	return nil, nil
+}
+
+// condition is the truth about a container, which the leader has to infer from the results of its checks.
+type condition string
+
+const (
+	working          condition = "working"
+	noRoute          condition = "no route"
+	notListening     condition = "not listening"
+	hanging          condition = "hanging"
+	badImage         condition = "bad image"
+	brokenInside     condition = "broken"
+	dependencyDown   condition = "dependency down"
+	dependencyFrozen condition = "dependency frozen"
+	overloaded       condition = "overloaded"
+	rateLimited      condition = "rate-limited"
+)
+
+// conditionOf returns the condition of a row's container, as it matters to a node that checks it.
+func (m *clusterModel) conditionOf(from *modelNode, row fsm.Container) condition {
+	owner := m.node(row.Node)
+	isCutOff := owner != from && (owner.cutOff || from.cutOff)
+	if !owner.powered || isCutOff {
+		return noRoute
+	}
+
+	c := owner.containerOf(row)
+	switch {
+	case c == nil || c.exited:
+		return notListening
+	case m.now < c.startedAt+startupTime:
+		m.busy = true
+		return notListening
+	case c.hung || owner.isFrozen(c.keys()):
+		return hanging
+	case isBadImage(c.spec.Image):
+		return badImage
+	case c.broken:
+		return brokenInside
+	}
+	return cmp.Or(c.affliction, m.conditionOfDependency(c))
+}
+
+func (m *clusterModel) conditionOfDependency(c *modelContainer) condition {
+	o := m.outages[c.spec.Name]
+	noticed := m.now
+	if o.staggered && c.startedAt < o.began {
+		noticed -= int64(c.row.Number%3) * maxNoticeDelay / 2
+	}
+
+	hasBegun := o.began != 0 && noticed >= o.began
+	hasEnded := o.ended != 0 && noticed >= o.ended
+	switch {
+	case !hasBegun || hasEnded:
+		return working
+	case o.blocksStart && c.startedAt > o.began:
+		return notListening
+	case o.frozen && c.spec.Protocol != appspec.TCP:
+		return dependencyFrozen
+	}
+	return dependencyDown
+}
+
+// rawResult returns what the prober makes of a container in a condition. A web server does not have the default
+// health path, and the other services are checked as by a command.
+func rawResult(c condition, s appspec.Spec) error {
+	timeout := time.Duration(s.Health.Timeout)
+	switch c {
+	case noRoute:
+		return probe.AsUnhealthy(&probe.DialError{Err: syscall.EHOSTUNREACH}, timeout)
+	case notListening:
+		return probe.AsUnhealthy(&probe.DialError{Err: syscall.ECONNREFUSED}, timeout)
+	case hanging, dependencyFrozen, overloaded:
+		return probe.AsUnhealthy(context.DeadlineExceeded, timeout)
+	}
+
+	if s.Protocol == appspec.TCP {
+		exitCodes := map[condition]int{badImage: 2, brokenInside: 1, dependencyDown: 1}
+		return ExecResult{Code: exitCodes[c]}.failure("health.command", timeout)
+	}
+
+	statuses := map[condition]int{working: 404, badImage: 500, brokenInside: 500, dependencyDown: 503, rateLimited: 429}
+	return probe.StatusFailure(s, "container", statuses[c], "")
+}
+
+// probe is the health check of a row, as a node runs it for the leader.
+func (m *clusterModel) probe(from *modelNode, row fsm.Container) error {
+	return ignoreMissingDefaultPath(rawResult(m.conditionOf(from, row), specOf(m.s, row)))
+}
+
+// healthPass stands for healthChecker.pass. All checks of a round end at once.
+func (l *modelLeader) healthPass(v *fsm.State, now int64) []Action {
+	h, at := l.health, time.UnixMilli(now)
+	h.syncWatches(v, at)
+	h.round++
+
+	for _, row := range v.Containers {
+		if w := h.watches[rowKeyOf(row)]; w != nil {
+			l.checkHealth(v, w, now)
+		}
+	}
+
+	releaseHeldFailures(h.watches, at.Add(failureHold))
+	for _, w := range h.watches {
+		if w.history.Doubt.NeedsOpinion {
+			w.history.Doubt.Owner = l.askOwner(w.row)
+		}
+	}
+
+	return planHealth(v, h.observations(), now, 0)
+}
+
+func (l *modelLeader) checkHealth(v *fsm.State, w *rowWatch, now int64) {
+	s := specOf(v, w.row)
+	result := probeResult{began: now}
+	condition := working
+	if !s.RunOnce {
+		condition = l.m.conditionOf(l.node, w.row)
+		result.err = rawResult(condition, s)
+	}
+	if condition == overloaded { // as the proxies report
+		w.lastServed = now
+	}
+
+	w.round = l.health.round
+	if l.health.recordCheck(w, l.health.describeCheck(v, w, result), time.UnixMilli(now)) == health.Unknown {
+		return
+	}
+
+	l.probeServing(w, condition)
+	l.m.busy = l.m.busy || (w.history.Fails() && w.history.Failures <= health.MaxTimeouts)
+}
+
+// probeServing stands for startServingProbe.
+func (l *modelLeader) probeServing(w *rowWatch, c condition) {
+	w.serving = sideProbe[health.Serving]{}
+	if w.history.Passes() {
+		return
+	}
+
+	result := health.ServesNothing
+	if c == dependencyDown || c == dependencyFrozen || c == brokenInside {
+		result = health.ServesSomething
+	}
+	w.serving.shared = &sideProbeResult{}
+	w.serving.shared.value.Store(result)
+}
+
+func (l *modelLeader) askOwner(row fsm.Container) health.Opinion {
+	owner := l.m.node(row.Node)
+	switch {
+	case !l.getsAnswer(owner):
+		return health.OwnerUnreachable
+	case l.m.probe(owner, row) == nil:
+		return health.OwnerDisagrees
+	}
+	return health.OwnerAgrees
+}
+
+// historiesOf returns the history of a seed. Every fourth seed has a second history about health checks, and
+// as many have one about workers.
+func historiesOf(seed uint64) []history {
+	switch seed % 4 {
+	case 1:
+		return []history{generateHistory(seed), generateHealthHistory(seed)}
+	case 3:
+		return []history{generateHistory(seed), generateWorkerHistory(seed)}
+	}
+	return []history{generateHistory(seed)}
+}
+
+// generateHealthHistory makes dependencies fail and containers break, and puts other steps into each phase.
+func generateHealthHistory(seed uint64) history {
+	g := &historyGenerator{Rand: rand.New(rand.NewPCG(seed, 1))}
+	g.noise = pick(g, 0, 0.5, 1)
+	g.services = strings.Fields(pick(g, "web", "web", "web", "db", "files", "web db", "db worker", "web etcd"))
+	g.volumes = []string{"db"}
+	if slices.Contains(g.services, "files") {
+		g.volumes = []string{"files"}
+	}
+
+	g.chances = map[string]float64{"stop-first": pick(g, 0, 0, 0.5)}
+	for _, option := range rareOptions {
+		g.chances[option] = 0
+	}
+	for _, service := range g.services {
+		g.addVerb("apply", service)
+	}
+	g.addWait("wait", "20s")
+
+	g.chances["crash"] = 0.1
+	g.chances["unhealthy"] = 0.1
+	for range 1 + g.IntN(3) {
+		g.addHealthFault(pick(g, "lose-dependency", "lose-dependency", "break"))
+		g.addWait("wait", "200ms", "2s", "8s", "40s", "70s", "340s")
+		g.steps = append(g.steps, "restore-dependencies", "recover")
+		g.addWait("wait", "1s", "3s", "20s")
+	}
+
+	g.addHealthFault(pick(g, "break", "break", "report-failing"))
+	return g.steps
+}
+
+func (g *historyGenerator) addHealthFault(verb string) {
+	g.addVerb(verb)
+	for range g.IntN(4) {
+		if phases := strings.Fields(phasesAfter[verb]); len(phases) > 0 && g.IntN(2) == 0 {
+			g.addWait(pick(g, "until", "hold"), phases...)
+		} else {
+			g.addWait("wait", "200ms", "2s", "8s", "20s", "31s")
+		}
+
+		verb = pick(g, "elect", "elect", "apply", "apply", "rollback", "restart", "scale", "drain", "undrain", "move",
+			"backup", "reboot", "deploy", "rollback-project", "rollback-data", "kill-daemon", "power-off", "cut-off",
+			"slow-down", "crash", "hang", "break", "lose-dependency", "report-failing")
+		g.addVerb(verb)
+	}
+}
+
+// The promises must allow for any mix of faults, so only this test shows that a simple repair is quick.
+func TestModelRestartsUnhealthyContainersOnTime(t *testing.T) {
+	testutil.WithoutRace(t)
+	for _, c := range []struct {
+		service, steps string
+		restarts       int
+	}{
+		{"web", "lose-dependency web staggered, wait 3s, restore-dependencies, wait 20s", 0},
+		{"web", "lose-dependency web frozen, wait 140s, elect, wait 140s", 0},
+		{"web", "lose-dependency web, wait 170s, elect, wait 170s", 1},
+		{"web single", "lose-dependency web blocks-start, wait 340s", 0},
+		{"db", "lose-dependency db, wait 300s", 1},
+		{"db", "lose-dependency db, wait 380s", 2},
+		{"web", "break web first, wait 20s", 1},
+		{"web", "break web all, wait 40s", 2},
+		{"db", "break db all, wait 20s, elect, wait 25s", 1},
+		{"web", "report-failing web n2, wait 20s", 1},
+		{"web", "afflict web overloaded, wait 340s", 0},
+		{"web", "afflict web rate-limited, wait 170s, elect, wait 170s", 0},
+	} {
+		t.Run(c.steps, func(t *testing.T) {
+			m := newClusterModel(newModelStats())
+			for step := range strings.SplitSeq("apply "+c.service+", wait 20s, "+c.steps, ", ") {
+				m.runStep(step)
+			}
+
+			restarts := 0
+			for _, e := range m.log {
+				switch command := e.command.(type) {
+				case fsm.RestartUnhealthy, fsm.Renew:
+					restarts++
+				case fsm.Relaunch:
+					if command.Row.Number == 1 { // a stand-in may be unable to start
+						t.Errorf("the first container was killed: %s", command.Reason)
+					}
+				}
+			}
+			if restarts != c.restarts {
+				t.Errorf("restarts = %d, want %d\n%s", restarts, c.restarts, m.describe(30))
+			}
+		})
+	}
+}
+
+func TestModelServesAgainAfterARestartInASharedFailure(t *testing.T) {
+	for _, restart := range []string{"move db n2", "backup db", "drain owner 5m", "crash db owner"} {
+		m := newClusterModel(newModelStats())
+		steps := history{"apply db quiesce-stop", "wait 20s", "lose-dependency db", "wait 8s", restart, "wait 25s"}
+		for _, step := range steps {
+			m.runStep(step)
+		}
+
+		rows := m.s.Rotation(clusterName(modelProject, "db"))
+		if len(rows) != 1 {
+			t.Errorf("after %q, %d containers serve, want 1\n%s", restart, len(rows), m.describe(20))
+		}
+	}
+}
+
+func TestModelPlacesOneStandInDuringALongSharedFailure(t *testing.T) {
+	m := newClusterModel(newModelStats())
+	for _, step := range []string{"apply web", "wait 20s", "lose-dependency web", "wait 1000s"} {
+		m.runStep(step)
+	}
+
+	standIns := 0
+	for _, e := range m.log {
+		if place, ok := e.command.(fsm.Place); ok && place.StandIn {
+			standIns++
+		}
+	}
+	if standIns != 1 {
+		t.Errorf("stand-ins = %d, want 1\n%s", standIns, m.describe(30))
+	}
 }

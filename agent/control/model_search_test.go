@@ -25,7 +25,7 @@ const (
 	maxShrinkSteps = 3_000_000
 )
 
-// history is a list of steps; see model_steps_test.go.
+// history is a list of steps; see model_step_test.go.
 type history []string
 
 // run returns the first broken promise, if any. A panic in the product is one too.

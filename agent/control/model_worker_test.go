@@ -1,433 +1,342 @@
 package control
 
 import (
-	"cmp"
-	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
+	"testing"
 	"time"
 
 	"orch/fsm"
 	"orch/fsm/appspec"
+	"orch/scripts/testkit/testutil"
 )
 
-// Times of nodes and containers in the model, in ms.
-const (
-	startupTime      = 300 // until a container listens
-	shutdownTime     = 300 // from the stop signal to the exit
-	commandTime      = 2000
-	bootTime         = 20_000
-	slowPassInterval = 4000
-	maxViewLag       = 2000
-	orphanDelay      = 10_000 // worker.DefaultStopOrphansAfter
-	aloneAfter       = 5000
-)
+// The model has two workers: "cron" has no volume, and "consumer" shares that of "files".
 
-// modelNode is a machine, and the daemon on it. The daemon follows the rules of agent/runner.
-type modelNode struct {
-	m  *clusterModel
-	id string
+const promiseWorkers = "22: a worker has no more containers than replicas"
 
-	powered, running bool // the machine and its daemon
-	cutOff, slow     bool
-	noRepository     bool  // its uploads and downloads fail
-	changedAt        int64 // when it became reachable or unreachable
-	bootID           string
-	bootsAt          int64 // the end of a reboot
-
-	containers []*modelContainer
-	images     modelImages
-	storage    modelStorage
-
-	// The daemon's memory.
-	epoch, sequence uint64 // see fsm.TakeTurns
-	view            *fsm.State
-	routed          *fsm.State // the view of the requests that are still in flight
-	caughtUp        bool
-	contactAt       int64 // with a leader
-	nextPass        int64
-	out             []fsm.Command // what this pass proposes
+// workerWords are valid in steps, but not among their choices, because those decide what the other seeds generate.
+var workerWords = []string{
+	"cron", "consumer", "start-first", "after-consumer", "parallel", "long-job", "hourly", "pauseworker",
 }
 
-// modelContainer is the container of a row, a before command or a job.
-type modelContainer struct {
-	spec    appspec.Spec
-	row     fsm.Container // zero for a command
-	command string        // identifies the attempt or the run
-	job     string
-	run     uint64
-	mounts  []modelMount
-	seen    uint64 // the index of its node's view at its start
-
-	startedAt, exitsAt, orphanSince int64     // exitsAt is 0 while it keeps running
-	exited, stopped, hung           bool      // stopped means by a signal
-	broken                          bool      // it fails its health check, and only a restart cures that
-	affliction                      condition // empty if it has none
-	failure                         string
+func makeWorker(s *appspec.Spec, replicas int) {
+	s.Scale = appspec.Scale{Min: replicas, Max: 4}
+	s.Health.Command = []string{"true"}
+	s.Source.Marks.AllowsWorker = true
 }
 
-func (c *modelContainer) String() string {
-	return fmt.Sprintf("%s/%s", c.spec.Name, cmp.Or(c.command, fmt.Sprint(c.row.Number)))
-}
-
-func (c *modelContainer) keys() (keys []string) {
-	for _, mount := range c.mounts {
-		keys = append(keys, mount.key)
-	}
-	return keys
-}
-
-func newModelNode(m *clusterModel, id string) *modelNode {
-	n := &modelNode{m: m, id: id, images: newModelImages(), storage: newModelStorage()}
-	n.start()
-	return n
-}
-
-func (n *modelNode) record() fsm.Node {
-	return fsm.Node{ID: n.id, Addr: n.id, APIAddr: n.id + ":7480", RaftAddr: n.id + ":7481"}
-}
-
-func (n *modelNode) reaches(other *modelNode) bool {
-	return n.running && other.running && (n == other || !n.cutOff && !other.cutOff)
-}
-
-func (n *modelNode) hasLeader() bool { return n.m.leader != nil && n.reaches(n.m.leader.node) }
-
-// start starts the machine and the daemon, unless they run.
-func (n *modelNode) start() {
-	if !n.powered {
-		n.powered, n.bootID, n.bootsAt = true, n.m.unique("boot"), 0
-	}
-	if !n.running {
-		n.running, n.caughtUp, n.routed, n.changedAt = true, false, nil, n.m.now
-		n.epoch++
-		clear(n.images.unnoticed)
-		n.images.idleAt = 0
-	}
-}
-
-func (n *modelNode) killDaemon() {
-	if n.running && !n.cutOff {
-		n.changedAt = n.m.now
-	}
-	n.running = false
-	n.storage.forgetTransfers()
-}
-
-func (n *modelNode) powerOff() {
-	n.killDaemon()
-	n.powered, n.bootsAt = false, 0
-	clear(n.storage.leases)
-	for _, c := range n.containers {
-		n.kill(c, "exit code 255")
-	}
-}
-
-func (n *modelNode) kill(c *modelContainer, reason string) {
-	if !c.exited {
-		c.exited, c.failure, n.m.busy = true, reason, true
-	}
-}
-
-// stop sends the stop signal, and reports whether the container has exited.
-func (n *modelNode) stop(c *modelContainer) bool {
-	if !c.exited && !c.stopped {
-		c.stopped, c.exitsAt, c.failure = true, n.m.now+shutdownTime, "stopped as requested"
-		hasLongJob := time.Duration(c.spec.Grace) == longJobTime
-		if c.hung || hasLongJob || n.m.draw(8, c.spec.Name, "ignores the signal") == 7 {
-			c.exitsAt = n.m.now + time.Duration(c.spec.Grace).Milliseconds()
-		}
-	}
-	n.m.busy = n.m.busy || !c.exited
-	return c.exited
-}
-
-// runMachine is what happens with or without the daemon: the containers and the watchdog run.
-func (n *modelNode) runMachine() {
-	if n.bootsAt != 0 && n.m.now >= n.bootsAt {
-		n.start()
-	}
-	n.enforceLeases()
-	for _, c := range n.containers {
-		switch {
-		case c.exited || n.isFrozen(c.keys()):
-		case c.exitsAt != 0 && n.m.now >= c.exitsAt:
-			n.kill(c, c.failure)
-			n.m.noteExit(c)
-		default:
-			n.m.busy = n.m.busy || c.exitsAt != 0 && c.exitsAt-n.m.now < shutdownTime
-			n.m.write(n, c)
-		}
-	}
-}
-
-// pass is one pass of all the daemon's loops.
-func (n *modelNode) pass() {
-	m := n.m
-	if !n.running || n.slow && m.now < n.nextPass {
-		return
-	}
-	m.stats.steps++
-	n.nextPass = m.now + slowPassInterval
-	first := !n.caughtUp
-	if n.updateView(); !n.caughtUp {
-		return
-	}
-	self, member := n.view.Node(n.id)
-	switch r := n.view.Reboot; {
-	case !member || self.Status == fsm.NodeLeft:
-		n.powerOff()
-		return
-	case r.Phase == fsm.RebootBooting && r.Node() == n.id && r.BootID == n.bootID:
-		n.raiseCounts()
-		n.powerOff()
-		n.bootsAt, m.promises.bootedAt[n.id] = m.now+bootTime, m.now
-		return
-	case self.MemoryMiB == 0:
-		n.report(fsm.ReportMemory{Node: n.id, MemoryMiB: 4096})
-	}
-	n.imagesPass()
-	n.pinImages()
-	n.storagePass()
-	n.runCommands()
-	n.removeOrphans(first)
-	for _, row := range n.view.RowsOn(n.id) {
-		n.reconcileRow(row)
-		n.reportListening(row)
-	}
-	for _, c := range n.out {
-		if n.hasLeader() {
-			m.propose(n.id, c)
-		}
-	}
-	n.out = n.out[:0]
-}
-
-func (n *modelNode) report(c fsm.Command) { n.out = append(n.out, c) }
-
-// updateView follows the log with a lag. A new daemon catches up before it changes anything.
-func (n *modelNode) updateView() {
-	m := n.m
-	if n.routed = n.view; !n.hasLeader() {
-		return
-	}
-	next := m.s
-	switch {
-	case !n.caughtUp || n == m.leader.node:
-	case n.slow:
-		next = m.stateAt(m.now - slowPassInterval)
-	case m.draw(3, n.id, "lags") == 2:
-		next = m.stateAt(m.now - int64(m.draw(maxViewLag, n.id, "lag")))
-	}
-	if n.caughtUp, n.contactAt = true, m.now; next.Applied > n.view.Applied {
-		n.view, m.busy = next, true
-	}
-}
-
-// requestsInFlight returns a request to each row that was in rotation before the last pass.
-func (n *modelNode) requestsInFlight() (loads []Load) {
-	if n.routed == nil {
-		return nil
-	}
-	for _, row := range n.routed.Containers {
-		if n.routed.InRotation(row) {
-			loads = append(loads, Load{Service: row.Service, Number: row.Number, Generation: row.Generation, InFlight: 1})
-		}
-	}
-	return loads
-}
-
-func (n *modelNode) containerOf(row fsm.Container) *modelContainer {
-	for _, c := range n.containers {
-		if c.row.Created == row.Created && c.row.Generation == row.Generation {
-			return c
-		}
-	}
-	return nil
-}
-
-func (n *modelNode) remove(c *modelContainer) {
-	n.containers = slices.DeleteFunc(slices.Clone(n.containers), func(other *modelContainer) bool { return other == c })
-}
-
-// removeOrphans kills the earlier generations of this node's rows, and stops the containers without a row.
-func (n *modelNode) removeOrphans(atOnce bool) {
-	for _, c := range n.containers {
-		row, _ := n.view.Container(c.row.Service, c.row.Number)
-		switch {
-		case c.command != "" || row.Node == n.id && n.containerOf(row) == c:
-		case c.exited || row.Node == n.id || slices.ContainsFunc(n.view.RowsOn(n.id), func(o fsm.Container) bool { return o.Port == c.row.Port }):
-			n.remove(c)
-		case c.orphanSince == 0 && !atOnce:
-			c.orphanSince = n.m.now
-		case n.m.now >= c.orphanSince+orphanDelay:
-			n.stop(c)
-		}
-	}
-}
-
-func (n *modelNode) reconcileRow(row fsm.Container) {
-	c := n.containerOf(row)
-	observe := func(phase fsm.Phase, reason string) {
-		if row.Observed != phase {
-			n.report(fsm.Observe{Node: n.id, Service: row.Service, Number: row.Number, Generation: row.Generation, Created: row.Created,
-				Phase: phase, Reason: reason, Completed: c != nil && c.exited && c.failure == ""})
-		}
-	}
-	gone := c == nil || c.exited
-	switch alone := n.m.now-n.contactAt >= aloneAfter; {
-	case row.Desired == fsm.Stopped:
-		if c == nil || n.stop(c) {
-			observe(fsm.Stopped, "stopped as requested")
-		}
-	case row.Observed == fsm.Stopped:
-		if c != nil {
-			n.kill(c, "killed")
-		}
-	case gone && alone && row.Desired == fsm.Running && row.Observed == fsm.Running && !specOf(n.view, row).RunOnce:
-		n.startRow(row)
-	case c != nil && c.exited:
-		observe(fsm.Stopped, c.failure)
-	case c != nil:
-		observe(fsm.Running, "")
-	case row.Observed == fsm.Running:
-		observe(fsm.Stopped, "removed externally")
-	case row.Desired == fsm.Draining:
-		observe(fsm.Stopped, "drained before it was started")
-	default:
-		n.startRow(row)
-	}
-}
-
-// startRow waits for the containers that have no row, or whose before command is being stopped, because
-// they may still write to a volume.
-func (n *modelNode) startRow(row fsm.Container) {
+// reportListening stands for probes.ListeningReporter.
+func (n *modelNode) reportListening(row fsm.Container) {
 	sv, _ := n.view.Service(row.Service)
-	if _, exclusive := n.view.RequiredVolume(sv.Spec); exclusive && slices.ContainsFunc(n.containers, func(o *modelContainer) bool {
-		return !o.exited && (o.command == "" && (o.orphanSince != 0 || o.stopped && n.isOrphan(o)) || o.command != "" && o.job == "" && o.stopped)
-	}) {
+	if row.Observed == fsm.Running && sv.Listening == "" && sv.Spec.MayBeWorker() {
+		n.report(fsm.ReportListening{Node: n.id, Service: row.Service, Number: row.Number, Created: row.Created,
+			Listening: fsm.ListeningNever})
+	}
+}
+
+// stopsFirst reports whether a revision may have to do without a stand-in.
+func (m *clusterModel) stopsFirst(s appspec.Spec) bool {
+	return m.s.StopsFirst(s) || (s.MayBeWorker() && s.Rollout.Order != appspec.StartFirst)
+}
+
+// workerLimit returns the most replicas that a plan which is still on its way may have seen. ok is false if such a
+// plan may not have known that the service is a worker.
+func (m *clusterModel) workerLimit(service string) (replicas int, ok bool) {
+	for _, e := range slices.Backward(m.log) {
+		sv, _ := e.state.Service(service)
+		if !sv.IsWorker() {
+			return 0, false
+		}
+
+		replicas = max(replicas, sv.Decision.Desired)
+		if e.state.Stamp < m.now-4*maxProposalDelay {
+			break
+		}
+	}
+	return replicas, true
+}
+
+// checkWorkerRows checks that no row is added beyond the replicas, counting those that are being stopped.
+func (m *clusterModel) checkWorkerRows(c fsm.Place) {
+	limit, ok := m.workerLimit(c.Service)
+	if !ok {
 		return
 	}
-	old, c := n.containerOf(row), &modelContainer{spec: sv.SpecOf(row), row: row}
-	if n.startContainer(c, row.Number) && old != nil {
-		n.remove(old)
+
+	m.stats.checks[promiseWorkers]++
+	if rows := m.s.Rows(c.Service); c.StandIn || len(rows) > limit {
+		m.fail(promiseWorkers, "%s has %d rows and %d replicas after %+v", c.Service, len(rows), limit, c)
 	}
 }
 
-func (n *modelNode) isOrphan(c *modelContainer) bool {
-	row, _ := n.view.Container(c.row.Service, c.row.Number)
-	return row.Node != n.id
-}
+// checkWorkerContainers checks that a worker's container starts only while each of the others has a row of its own.
+func (m *clusterModel) checkWorkerContainers(started *modelContainer) {
+	if _, ok := m.workerLimit(started.spec.Name); !ok {
+		return
+	}
 
-// startContainer reports false if the container has to wait. One that cannot start has exited.
-func (n *modelNode) startContainer(c *modelContainer, number int) bool {
-	m := n.m
-	if !n.images.engine[c.spec.Image] && !n.fetchImage(c.spec.Image) {
-		return false
-	}
-	var mounts []modelMount
-	err := errNoImage
-	if n.images.engine[c.spec.Image] {
-		mounts, err = n.mount(c.spec, number)
-	}
-	if err == errNotYet {
-		return false
-	}
-	c.mounts, c.startedAt, c.seen, m.busy = mounts, m.now, n.view.Applied, true
-	n.containers = append(n.containers, c)
-	switch {
-	case err != nil:
-		n.kill(c, fsm.ReasonCannotRun+": "+err.Error())
-		return true
-	case c.command != "" && c.job == "" && c.spec.Before[0] == "false", c.command == "" && strings.HasPrefix(c.spec.Image, "crash"):
-		c.exitsAt, c.failure = m.now+startupTime, "exit code 1"
-	case c.command != "" || c.spec.RunOnce:
-		c.exitsAt = m.now + commandTime
-	}
-	m.checkStart(n, c)
-	m.write(n, c)
-	return true
-}
+	m.stats.checks[promiseWorkers]++
+	for _, n := range m.nodes {
+		for _, c := range n.containers {
+			if c.exited || c.command != "" || c.spec.Name != started.spec.Name || m.wasDownSince(n.id, c.row.Index) {
+				continue
+			}
 
-// runCommands runs the before commands and jobs of this node, and stops those that are not wanted.
-func (n *modelNode) runCommands() {
-	awaited := map[*modelContainer]bool{}
-	for i := range n.view.Services {
-		sv := &n.view.Services[i]
-		if sv.Task.Node == n.id && sv.Task.Phase == fsm.Running {
-			awaited[n.runBefore(*sv)] = true
-		}
-		for _, j := range sv.Jobs {
-			if run, active := j.ActiveRun(); active && run.Node == n.id {
-				awaited[n.runJob(*sv, j.Name, run)] = true
+			row, _ := m.s.Container(c.row.Service, c.row.Number)
+			if row.Created != c.row.Created || row.Generation != c.row.Generation {
+				m.fail(promiseWorkers, "%s starts while generation %d of %s runs on %s", started, c.row.Generation, c, n.id)
 			}
 		}
 	}
-	for _, c := range n.containers {
-		if c.command != "" && !awaited[c] && n.stop(c) {
-			n.remove(c)
+}
+
+// wasDownSince is the exception to promiseWorkers.
+func (m *clusterModel) wasDownSince(node string, index uint64) bool {
+	return slices.ContainsFunc(m.log, func(e logEntry) bool {
+		n, member := e.state.Node(node)
+		return e.state.Applied >= index && (!member || isDown(n.Status))
+	})
+}
+
+// generateWorkerHistory puts changes and faults into the phases of other changes.
+func generateWorkerHistory(seed uint64) history {
+	g := &historyGenerator{Rand: rand.New(rand.NewPCG(seed, 2))}
+	g.noise = pick(g, 0, 0.5, 1)
+	g.services = strings.Fields(pick(g, "cron", "cron", "cron web", "files consumer", "files consumer cron"))
+	g.volumes = []string{"files"}
+
+	g.chances = map[string]float64{"stop-first": pick(g, 0, 0, 0.25), "quiesce-stop": 0.5}
+	for _, option := range rareOptions {
+		g.chances[option] = 0
+	}
+	for _, service := range g.services {
+		g.addVerb("apply", service)
+	}
+	g.addWait("wait", "20s")
+
+	g.chances["crash"] = 0.15
+	g.chances["unhealthy"] = 0.1
+	for range 6 + g.IntN(10) {
+		verb := pick(g, "apply", "apply", "apply", "rollback", "restart", "scale", "scale", "stop", "start", "remove",
+			"drain", "undrain", "move", "move", "backup", "restore", "reboot", "elect", "kill-daemon", "power-off",
+			"cut-off", "slow-down", "recover", "recover", "crash", "hang", "break", "lose-dependency")
+		g.addVerb(verb)
+
+		if phases := strings.Fields(phasesAfter[verb]); len(phases) > 0 && g.IntN(2) == 0 {
+			g.addWait(pick(g, "until", "hold"), append(phases, "pauseworker")...)
+		} else {
+			g.addWait("wait", "200ms", "2s", "8s", "20s", "70s")
+		}
+	}
+	return g.steps
+}
+
+// runWorkerSteps runs steps that are separated by commas, and fails the test if they break a promise.
+func runWorkerSteps(t *testing.T, m *clusterModel, steps string) {
+	t.Helper()
+	testutil.WithoutRace(t)
+	defer func() {
+		if p := recover(); p != nil {
+			t.Fatalf("%v\n%s", p, m.describe(40))
+		}
+	}()
+
+	for step := range strings.SplitSeq(steps, ", ") {
+		m.runStep(step)
+	}
+}
+
+// countCommands counts the accepted commands of a type for which matches is true.
+func countCommands[C fsm.Command](m *clusterModel, matches func(C) bool) (count int) {
+	for _, e := range m.log {
+		if c, ok := e.command.(C); ok && e.refusal == nil && matches(c) {
+			count++
+		}
+	}
+	return count
+}
+
+func TestWorkerGetsNoStandIn(t *testing.T) {
+	isStandIn := func(c fsm.Place) bool { return c.StandIn }
+
+	for _, steps := range []string{
+		"apply SPEC, wait 60s",
+		"apply SPEC, wait 60s, rollback cron, wait 60s",
+		"restart cron, wait 60s",
+		"drain n1 5m, wait 60s",
+		"lose-dependency cron, wait 60s",
+		"kill-daemon n1, wait 200s",
+	} {
+		for spec, wantsStandIn := range map[string]bool{"cron": false, "cron start-first": true} {
+			t.Run(spec+": "+steps, func(t *testing.T) {
+				m := newClusterModel(newModelStats())
+				runWorkerSteps(t, m, strings.ReplaceAll("apply SPEC, wait 20s, "+steps, "SPEC", spec))
+
+				if got := countCommands(m, isStandIn); (got > 0) != wantsStandIn {
+					t.Errorf("stand-ins = %d, want any: %t\n%s", got, wantsStandIn, m.describe(30))
+				}
+				if rows := m.s.Rotation(clusterName(modelProject, "cron")); len(rows) < 3 {
+					t.Errorf("%d containers run, want 3\n%s", len(rows), m.describe(30))
+				}
+			})
 		}
 	}
 }
 
-// findCommand also reports whether an earlier run of the same command is still here.
-func (n *modelNode) findCommand(service, job, command string) (found *modelContainer, hasOther bool) {
-	for _, c := range n.containers {
-		if c.spec.Name == service && c.command == command {
-			found = c
-		} else if c.spec.Name == service && c.command != "" && c.job == job {
-			hasOther = true
-		}
+func TestBrokenUpdateStopsOnlyOneOfThreeWorkers(t *testing.T) {
+	for _, version := range []string{"crash", "unhealthy", "crash parallel"} {
+		t.Run(version, func(t *testing.T) {
+			m := newClusterModel(newModelStats())
+			runWorkerSteps(t, m, "apply cron, wait 20s, apply cron "+version+", wait 400s")
+
+			sv, _ := m.s.Service(clusterName(modelProject, "cron"))
+			if r := sv.Newest(); r.From != 1 || r.Outcome != fsm.Good {
+				t.Errorf("newest revision = %+v, want a finished rollback to 1", r)
+			}
+
+			wasReplaced := func(row fsm.Container) bool { return row.Generation > 1 }
+			untouched := slices.DeleteFunc(m.s.Rows(sv.Name), wasReplaced)
+			if len(untouched) != 2 {
+				t.Errorf("%d containers kept running, want 2\n%s", len(untouched), m.describe(30))
+			}
+		})
 	}
-	return found, hasOther
 }
 
-func (n *modelNode) runBefore(sv fsm.Service) *modelContainer {
-	end := fsm.EndTask{Service: sv.Name, Build: sv.Task.Build, Attempt: sv.Task.Attempt, Node: n.id}
-	command := fmt.Sprintf("before-%d-%d", end.Build, end.Attempt)
-	c, hasOther := n.findCommand(sv.Name, "", command)
-	switch {
-	case !n.view.TaskWanted(sv):
-		if c == nil || n.stop(c) {
-			end.Canceled, end.Reason = true, "canceled: stopped before it finished"
-			n.report(end)
-		}
-	case c == nil && !hasOther:
-		c = &modelContainer{spec: sv.Spec, command: command}
-		n.startContainer(c, 0)
-	case c != nil && c.exited:
-		end.Good, end.Canceled, end.Reason = c.failure == "", c.stopped, c.failure
-		n.report(end)
+func TestOtherWorkersWaitUntilTheFirstIsSteady(t *testing.T) {
+	m := newClusterModel(newModelStats())
+	isAny := func(fsm.Renew) bool { return true }
+
+	runWorkerSteps(t, m, "apply cron, wait 20s, apply cron, wait 9s")
+	if got := countCommands(m, isAny); got != 1 {
+		t.Errorf("%d containers were replaced within rollout.steady, want 1", got)
 	}
-	return c
+
+	runWorkerSteps(t, m, "wait 30s")
+	if got := countCommands(m, isAny); got != 3 {
+		t.Errorf("%d containers were replaced, want 3\n%s", got, m.describe(30))
+	}
 }
 
-func (n *modelNode) runJob(sv fsm.Service, job string, run fsm.JobRun) *modelContainer {
-	command, claim := fmt.Sprint(job, "-", run.ID), fmt.Sprint(n.id, "-", n.epoch)
-	c, hasOther := n.findCommand(sv.Name, job, command)
-	elsewhere := ownedElsewhere(n.view, n.view.VolumesOf(sv.RunRevision(run).Spec, 0), n.id) // a node prepares them before it claims
-	end := func(status fsm.JobStatus, reason string) {
-		n.report(fsm.EndJob{Service: sv.Name, Job: job, Run: run.ID, Node: n.id, Status: status, Reason: reason})
+func TestFailingWorkerIsLeftAloneForFiveMinutes(t *testing.T) {
+	for _, fault := range []string{"lose-dependency cron", "break cron all", "hang cron n1"} {
+		t.Run(fault, func(t *testing.T) {
+			m := newClusterModel(newModelStats())
+			isAny := func(fsm.RestartUnhealthy) bool { return true }
+
+			runWorkerSteps(t, m, "apply cron single, wait 20s, "+fault+", wait 290s")
+			if rows := m.s.Rows(clusterName(modelProject, "cron")); len(rows) != 1 || rows[0].Generation != 1 {
+				t.Errorf("rows = %+v, want only the first container", rows)
+			}
+
+			runWorkerSteps(t, m, "wait 60s")
+			if got := countCommands(m, isAny); got != 1 {
+				t.Errorf("restarts with a stop signal = %d, want 1\n%s", got, m.describe(30))
+			}
+		})
 	}
-	switch {
-	case !sv.JobWanted(job) || c != nil && c.stopped:
-		if c == nil || n.stop(c) {
-			end(fsm.JobCanceled, "the job was removed, or its service was stopped")
-		}
-	case c != nil && c.exited && c.failure == "":
-		end(fsm.JobSucceeded, "")
-	case c != nil && c.exited:
-		end(fsm.JobFailed, c.failure)
-	case c != nil || hasOther:
-	case run.Status == fsm.JobPending:
-		if !elsewhere {
-			n.report(fsm.ClaimJob{Service: sv.Name, Job: job, Run: run.ID, Node: n.id, Claim: claim})
-		}
-	case run.Claim != claim || elsewhere:
-		end(fsm.JobLost, "its start was interrupted")
-	default:
-		c = &modelContainer{spec: sv.RunRevision(run).Spec, command: command, job: job, run: run.ID}
-		n.startContainer(c, 0)
+}
+
+func TestWorkerIsNotAddedWhileAnotherFinishesItsJob(t *testing.T) {
+	m := newClusterModel(newModelStats())
+	runWorkerSteps(t, m, "apply cron single long-job, wait 20s, stop cron, wait 20s, start cron, wait 200s")
+
+	if rows := m.s.Rotation(clusterName(modelProject, "cron")); len(rows) != 1 || rows[0].Since < modelStart+120_000 {
+		t.Errorf("rows = %+v, want one that started after the job", rows)
 	}
-	return c
+}
+
+// longestOutage returns the longest time for which a service that had served had no container in rotation.
+func (m *clusterModel) longestOutage(service string) (longest time.Duration) {
+	var servedUntil int64
+	for i, e := range m.log[1:] {
+		if len(m.log[i].state.Rotation(service)) > 0 {
+			servedUntil = e.state.Stamp
+		} else if servedUntil != 0 {
+			longest = max(longest, time.Duration(e.state.Stamp-servedUntil)*time.Millisecond)
+		}
+	}
+	return longest
+}
+
+func TestSiteServesWhileItsWorkerFinishesAJob(t *testing.T) {
+	for _, steps := range []string{
+		"move files n3", "drain owner 10s", "restore files", "backup files", "reboot n1",
+		"deploy files, wait 200s, rollback-data newest",
+	} {
+		// The control is a service that is not known to be a worker.
+		for spec, wantsOutage := range map[string]bool{"consumer": false, "consumer start-first": true} {
+			t.Run(spec+": "+steps, func(t *testing.T) {
+				m := newClusterModel(newModelStats())
+				files := "apply files hourly"
+				if steps == "backup files" {
+					files += " quiesce-stop"
+				}
+				runWorkerSteps(t, m, files+", wait 20s, apply "+spec+" long-job, wait 20s, "+steps+", wait 400s")
+
+				outage := m.longestOutage(clusterName(modelProject, "files"))
+				if outage == 0 || (outage > 90*time.Second) != wantsOutage {
+					t.Errorf("the site paused for %s, want the time of the job: %t\n%s", outage, wantsOutage, m.describe(60))
+				}
+				if rows := m.s.Rotation(clusterName(modelProject, "consumer")); len(rows) != 1 {
+					t.Errorf("%d workers run afterwards, want 1\n%s", len(rows), m.describe(30))
+				}
+			})
+		}
+	}
+}
+
+func TestWorkerResumesWhenItsMoveIsAborted(t *testing.T) {
+	for _, delay := range []string{"1s", "99s"} {
+		m := newClusterModel(newModelStats())
+		runWorkerSteps(t, m, "apply files hourly, apply consumer long-job, wait 20s, move files n3, until pauseworker, "+
+			"wait "+delay+", move files n1, wait 140s")
+
+		if outage := m.longestOutage(clusterName(modelProject, "files")); outage != 0 {
+			t.Errorf("the site paused for %s, want no pause", outage)
+		}
+		if rows := m.s.Rotation(clusterName(modelProject, "consumer")); len(rows) != 1 || rows[0].Generation != 2 {
+			t.Errorf("rows = %+v, want the worker's second container", rows)
+		}
+	}
+}
+
+func TestRebootStopsAWorkerBeforeTheSiteThatDependsOnIt(t *testing.T) {
+	m := newClusterModel(newModelStats())
+	runWorkerSteps(t, m, "apply consumer long-job, wait 20s, apply files hourly after-consumer, wait 30s, "+
+		"reboot n1, wait 400s")
+
+	if outage := m.longestOutage(clusterName(modelProject, "files")); outage == 0 || outage >= longJobTime {
+		t.Errorf("the site paused for %s, want only the time of the boot", outage)
+	}
+}
+
+func TestWorkerThatNeverPassesBacksOffAndLeavesItsNode(t *testing.T) {
+	m := newClusterModel(newModelStats())
+	runWorkerSteps(t, m, "apply cron, wait 90s, crash cron n1")
+	for range 12_000 {
+		for _, c := range m.node("n1").containers {
+			c.hung = true
+		}
+		runWorkerSteps(t, m, "wait 200ms")
+	}
+
+	rows := m.s.Rotation(clusterName(modelProject, "cron"))
+	if len(rows) != 3 || len(m.s.RowsOn("n1")) > 0 {
+		t.Errorf("%d containers are healthy, want 3 and none on n1\n%s", len(rows), m.describe(30))
+	}
+	if countCommands(m, func(fsm.BackOff) bool { return true }) == 0 {
+		t.Error("the restarts had no backoff")
+	}
+}
+
+func TestWorkerThatStartsWithoutItsQueueIsLeftAloneForFiveMinutes(t *testing.T) {
+	m := newClusterModel(newModelStats())
+	runWorkerSteps(t, m, "apply cron single, wait 20s, lose-dependency cron blocks-start, wait 5s, crash cron n1, wait 290s")
+
+	if rows := m.s.Rows(clusterName(modelProject, "cron")); len(rows) != 1 || rows[0].Generation != 2 {
+		t.Errorf("rows = %+v, want the container that followed the crash", rows)
+	}
 }
