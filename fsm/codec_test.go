@@ -13,6 +13,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"orch/fsm/appspec"
 )
 
 // update writes missing fixtures. Existing ones are never changed.
@@ -397,4 +399,20 @@ func FuzzReadSnapshot(f *testing.F) {
 			sv.Requests(s.Stamp, int64(sv.Spec.Scale.Window)/1e6)
 		}
 	})
+}
+
+// The limit holds for any content, including characters that JSON escapes.
+func TestLargestFilesFitIntoACommand(t *testing.T) {
+	for _, text := range []string{"x", "\n", "<", "\x01", "é", `"`} {
+		s := appspec.Spec{Name: "a", Image: "x"}.WithDefaults()
+		for n := 1; ; n++ {
+			s.Files = []appspec.File{{Target: "/x", Content: strings.Repeat(text, 512*n)}}
+			if s.Validate() != nil {
+				break
+			}
+			if _, err := Encode(1, PutService{Spec: s}); err != nil {
+				t.Fatalf("%d of %q: %v", 512*n, text, err)
+			}
+		}
+	}
 }

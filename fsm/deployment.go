@@ -2,9 +2,14 @@ package fsm
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"sort"
+	"strings"
+	"time"
+
+	"orch/fsm/appspec"
 )
 
 // maxDeployments is how many deployments a project keeps.
@@ -216,4 +221,228 @@ func checkHistories(s *State) error {
 		}
 	}
 	return nil
+}
+
+// DeploymentRequest says which deployment the change of a service belongs to.
+type DeploymentRequest struct {
+	// ID is chosen by the client. It is the same for all changes of one command.
+	ID      string `json:"id"`
+	Command string `json:"command"`
+	Commit  string `json:"commit,omitempty"`
+	Why     string `json:"why,omitempty"`
+	// Subject is the first line of the commit's message.
+	Subject string `json:"subject,omitempty" level:"20"`
+	// Remaining are the services that the command changes after this one.
+	Remaining []string `json:"remaining,omitempty"`
+	// Checkpoint was taken for it. NoCheckpoint is set if it needed one and has none.
+	Checkpoint   uint64 `json:"checkpoint,omitempty"`
+	NoCheckpoint bool   `json:"no_checkpoint,omitempty"`
+	// Atomic is set if it is undone after a failure. With Wait, the leader does that if the client is gone.
+	Atomic bool             `json:"atomic,omitempty"`
+	Wait   appspec.Duration `json:"wait,omitempty" level:"20"`
+	// Migrates is set if the command runs a migration, or starts another image on data that get a checkpoint.
+	Migrates bool `json:"migrates,omitempty" level:"20"`
+	// ImagesFrom is the project whose images it deploys, and ImagesCommit the commit that those were built from.
+	ImagesFrom   string `json:"images_from,omitempty"`
+	ImagesCommit string `json:"images_commit,omitempty"`
+	// Notes are the checksums of the notes that applied to it, so that later commands need not repeat them.
+	Notes []uint32 `json:"notes,omitempty"`
+}
+
+// MaxDeploymentNotes limits DeploymentRequest.Notes.
+const MaxDeploymentNotes = 128
+
+// DirtySuffix ends the Commit of a working tree that has changed or untracked files.
+const DirtySuffix = "-dirty"
+
+// MayContinue reports whether the command may be taken for the repeat of an interrupted one. An empty or dirty
+// commit may stand for another release, whose migration needs a checkpoint of its own.
+func (r DeploymentRequest) MayContinue() bool {
+	identifiesRelease := r.Commit != "" && !strings.HasSuffix(r.Commit, DirtySuffix)
+	return identifiesRelease || !r.Migrates
+}
+
+// IsContinuedBy reports whether a command that changes these services repeats d, which was interrupted.
+// One that has needed a checkpoint of its own does not.
+func (d Deployment) IsContinuedBy(r DeploymentRequest, services []string) bool {
+	if d.Result() != Incomplete || r.Checkpoint != 0 || !r.MayContinue() {
+		return false
+	}
+	sameCommand := d.Request.Command == r.Command && d.Request.Commit == truncate(r.Commit)
+	changesOnlyRemaining := len(services) > 0 && len(without(services, d.Request.Remaining...)) == 0
+	return sameCommand && changesOnlyRemaining
+}
+
+// truncated returns the request within the limits of the state.
+func (r DeploymentRequest) truncated() DeploymentRequest {
+	r.ID = truncate(r.ID)
+	r.Command = truncate(r.Command)
+	r.Commit = truncate(r.Commit)
+	r.Why = truncate(r.Why)
+	r.Subject = truncate(r.Subject)
+	r.ImagesFrom = truncate(r.ImagesFrom)
+	r.ImagesCommit = truncate(r.ImagesCommit)
+	r.Notes = r.Notes[:min(len(r.Notes), MaxDeploymentNotes)]
+	return r
+}
+
+// sameImage reports whether two revisions run one image, as far as that is known.
+func sameImage(a, b Revision) bool {
+	if a.ImageKey() != "" && a.ImageKey() == b.ImageKey() {
+		return true
+	}
+	return a.Spec.Image == b.Spec.Image && !a.Retagged(b.Spec, Image{b.ImageID, b.Fingerprint, b.Digest})
+}
+
+// BringsNewImage reports whether the newest revision of a service runs an image on data that another
+// image has written.
+func (s *State) BringsNewImage(sv Service) bool {
+	newest := sv.Newest()
+	isRollback := newest.From != 0
+	if isRollback || newest.Outcome == Good {
+		return false
+	}
+	good, hasRun := sv.LastGood()
+	if hasRun && sameImage(good, newest) {
+		return false
+	}
+	return slices.ContainsFunc(sv.Spec.Volumes, func(v appspec.Volume) bool {
+		_, had := good.Spec.Volume(v.Name)
+		return s.ScopeOf(v) != appspec.ScopeNode && (had || len(s.VolumeUsers(v.Name)) > 1)
+	})
+}
+
+// BringsOtherImage reports whether the newest revision of a service is about to run another image in a project that
+// has worked before. Most applications migrate as they start, also the data in another service's volume.
+func (s *State) BringsOtherImage(sv Service) bool {
+	newest := sv.Newest()
+	isRollback := newest.From != 0
+	if isRollback || newest.Outcome == Good {
+		return false
+	}
+
+	good, hasRun := sv.LastGood()
+	if !hasRun {
+		return s.History(sv.Spec.Project).LastSuccessful().Number != 0
+	}
+
+	// Until a rollback has finished, the last good image is still the one that it has left.
+	previous, _ := sv.keptRevision(newest.Number - 1)
+	if previous.From != 0 && !sameImage(previous, newest) {
+		return true
+	}
+
+	return !sameImage(good, newest)
+}
+
+// deployedOtherImage reports whether a project got another image after a deployment, and before a time (ms).
+func (s *State) deployedOtherImage(project string, since Deployment, until int64) bool {
+	for _, sv := range s.ProjectServices(project) {
+		entry, _ := since.Service(sv.Name)
+		had, kept := sv.keptRevision(entry.Revision)
+
+		for _, r := range sv.Revisions {
+			isBetween := r.Number > entry.Revision && r.At > since.At && r.At <= until
+			if isBetween && (!kept || !sameImage(had, r)) {
+				return true
+			}
+		}
+	}
+
+	return false
+}
+
+// ErrLocked means that another apply has the lock of a project.
+var ErrLocked = errors.New("is locked")
+
+// ApplyLockTTL is how long a lock lasts unless its holder renews it.
+const ApplyLockTTL = 30 * time.Second
+
+// ApplyLock lets one apply at a time work on a project, which need not have a record. It is advisory:
+// only FinishAtomic waits for it. No loop has to react to it at once, so it leaves State.Changed as it is.
+type ApplyLock struct {
+	// Project is PARENT/NAME for a preview, so that a user's scope can cover one that does not exist yet.
+	Project string `json:"project"`
+	ID      string `json:"id"` // chosen by the holder
+	By      string `json:"by,omitempty"`
+	Since   int64  `json:"since"`   // ms
+	Expires int64  `json:"expires"` // ms
+}
+
+// clearStartPending reports whether a service had Service.StartPending. Stopping it ends that too.
+func (d *draft) clearStartPending(service string) bool {
+	if sv, _ := d.Service(service); !sv.StartPending {
+		return false
+	}
+	s, _ := d.editService(service)
+	s.StartPending = false
+	s.Index = d.index
+	d.Changed = d.index
+	return true
+}
+
+// The kinds of event with which the leader ends an 'apply --atomic' that has not succeeded.
+const (
+	EventAtomicRolledBack = "atomic-rolled-back"
+	EventAtomicRefused    = "atomic-rollback-refused"
+)
+
+// AwaitsDeadline reports whether the leader has yet to finish d, provided that it is the latest deployment.
+func (d Deployment) AwaitsDeadline() bool { return d.Deadline != 0 && d.RollbackType() == NoRollback }
+
+// latestAttempt returns the latest deployment with only the rollouts that decide its --atomic: its own, and those of
+// the earlier attempts that a rollback would also undo.
+func (h ProjectHistory) latestAttempt() Deployment {
+	before := h.beforeAtomicAttempts().Number
+	last := h.Latest()
+	last.Services = filter(last.Services, func(entry DeployedService) bool {
+		return slices.ContainsFunc(h.Deployments, func(d Deployment) bool {
+			made, _ := d.Service(entry.Name)
+			return d.Number > before && made.Changed && made.Rollout == entry.Rollout
+		})
+	})
+	return last
+}
+
+// servicesWith returns the services whose rollout has that outcome. Like orchctl, it ignores stopped ones.
+func (d Deployment) servicesWith(outcome Outcome) (names []string) {
+	for _, entry := range d.Services {
+		if entry.Outcome == outcome && !entry.Stopped {
+			names = append(names, entry.Name)
+		}
+	}
+	return names
+}
+
+// isRolledOut reports whether no service has failed, and none is left to wait for.
+func (d Deployment) isRolledOut() bool {
+	return len(d.Request.Remaining)+len(d.servicesWith(Rolling))+len(d.servicesWith(Failed)) == 0
+}
+
+// atomicFailure says why a deployment is rolled back.
+func (d Deployment) atomicFailure() string {
+	if failed := d.servicesWith(Failed); len(failed) > 0 {
+		return "the update of " + strings.Join(failed, ", ") + " failed"
+	}
+	late := slices.Concat(d.servicesWith(Rolling), d.Request.Remaining)
+	return fmt.Sprintf("the update of %s did not finish within --wait %s",
+		strings.Join(slices.Compact(slices.Sorted(slices.Values(late))), ", "),
+		appspec.FormatDuration(time.Duration(d.Request.Wait)))
+}
+
+// AtomicDue reports whether FinishAtomic is due for a project. A rollback waits for the project's lock: its holder
+// either rolls back itself, or has planned its changes on what runs now.
+func (s *State) AtomicDue(project string, now int64) bool {
+	h := s.History(project)
+	if !h.Latest().AwaitsDeadline() {
+		return false
+	}
+	last := h.latestAttempt()
+	if last.isRolledOut() {
+		return true
+	}
+	if slices.ContainsFunc(s.ApplyLocks, func(l ApplyLock) bool { return l.Project == project && l.Expires > now }) {
+		return false
+	}
+	return now >= last.Deadline || len(last.servicesWith(Failed)) > 0
 }

@@ -265,3 +265,242 @@ func TestHistoryEndsWithItsProject(t *testing.T) {
 		t.Errorf("histories = %+v, want none", c.Histories)
 	}
 }
+
+func shopWithApp(t *testing.T, level int) *shopCluster {
+	c := newShop(t, shopService("app", 1))
+	c.do(SetLevel{Level: level, Seen: c.Applied})
+	return c
+}
+
+func TestOtherImageIsRecordedOnceItStarts(t *testing.T) {
+	for _, level := range []int{IntegrityLevel, ResilienceLevel} {
+		c := shopWithApp(t, level)
+		c.apply(DeploymentRequest{}, shopService("app", 2))
+		if !c.BringsOtherImage(c.service("app")) || c.latest().OtherImage {
+			t.Fatalf("level %d: deployment = %+v, want an image that has yet to start", level, c.latest())
+		}
+
+		c.startContainer("app")
+		if d := c.latest(); d.OtherImage != (level == ResilienceLevel) || d.NewImage {
+			t.Errorf("level %d: deployment = %+v, want only OtherImage, from level 21", level, d)
+		}
+	}
+}
+
+func TestWhatBringsAnotherImage(t *testing.T) {
+	c := shopWithApp(t, ResilienceLevel)
+	check := func(what, service string, want bool) {
+		t.Helper()
+		if got := c.BringsOtherImage(c.service(service)); got != want {
+			t.Errorf("%s: BringsOtherImage = %t, want %t", what, got, want)
+		}
+	}
+
+	spec := shopService("app", 1)
+	spec.Env = map[string]string{"DEBUG": "1"}
+	c.apply(DeploymentRequest{}, spec, shopService("worker", 1))
+	check("a variable", "app", false)
+	check("an added service", "worker", true)
+
+	c.deploy(DeploymentRequest{}, shopService("app", 2))
+	c.do(c.rollBackTo(1))
+	check("a rollback", "app", false)
+
+	c.apply(DeploymentRequest{}, shopService("app", 2))
+	check("the image that an unfinished rollback has left", "app", true)
+}
+
+func TestWayBackKnowsOfAnImageBeforeItsCheckpoint(t *testing.T) {
+	c := shopWithApp(t, ResilienceLevel)
+	spec := shopService("app", 2)
+	c.deploy(DeploymentRequest{NoCheckpoint: true}, spec)
+	spec.Env = map[string]string{"DEBUG": "1"}
+	c.deploy(DeploymentRequest{}, spec)
+	c.deploy(c.checkpoint("db"), shopService("app", 3))
+
+	for _, d := range c.history().Deployments[:3] {
+		if w := c.WayBack("shop", d, c.Stamp); w.DataErr != nil || w.AfterNewImage != (d.Number == 1) {
+			t.Errorf("way back to %d = %+v, want data, which are late only for deployment 1", d.Number, w)
+		}
+	}
+}
+
+func TestNewImagesDoNotPushOutRarerCheckpoints(t *testing.T) {
+	for level, want := range map[int]CheckpointStatus{IntegrityLevel: CheckpointExpired, ResilienceLevel: CheckpointStored} {
+		c := shopWithApp(t, level)
+		deploy := func(spec appspec.Spec) uint64 {
+			request := c.checkpoint("db")
+			c.deploy(request, spec)
+			return request.Checkpoint
+		}
+
+		olderMigration := deploy(shopWeb(2))
+		migration := deploy(shopWeb(3))
+		database := deploy(shopStore("db", 2))
+		for i := range maxDeployments + 1 {
+			deploy(shopService("app", 2+i))
+		}
+
+		if c.status(migration) != want || c.status(database) != want {
+			t.Errorf("level %d: the checkpoints are %s and %s, want %s", level, c.status(migration), c.status(database), want)
+		}
+		if n := len(c.history().Checkpoints); n != maxCheckpoints || c.status(olderMigration) != CheckpointExpired {
+			t.Errorf("level %d: %d checkpoints, want %d without the older migration's", level, n, maxCheckpoints)
+		}
+	}
+}
+
+func TestWaysForARollbackWithDataToEnd(t *testing.T) {
+	replaceOneVolume := func(c *shopCluster) { c.do(c.runUntil(isCommand[FinishRestore])) }
+	giveUp := func(c *shopCluster) {
+		c.do(AdvanceDataRollback{Project: "shop", Index: c.history().Rollback.Index, Failure: "no space"})
+	}
+	for name, tc := range map[string]struct {
+		interfere func(*shopCluster)
+		state     dataRollbackState
+		result    Outcome
+	}{
+		"finished": {func(*shopCluster) {}, dataRollbackFinished, Good},
+		"canceled": {func(c *shopCluster) { c.do(c.withDataTo(3)) }, dataRollbackAborted, Failed},
+		"given up": {giveUp, dataRollbackAborted, Failed},
+		"reversed": {func(c *shopCluster) {
+			replaceOneVolume(c)
+			c.do(c.withDataTo(3))
+		}, dataRollbackReversed, Replaced},
+		"half restored": {func(c *shopCluster) {
+			replaceOneVolume(c)
+			other := BackupRepository{ID: "6aa2", Location: "/other", Password: "sealed:01"}
+			c.do(SetBackupRepository{Repository: other, Replaces: *c.BackupRepository})
+			giveUp(c)
+		}, dataRollbackHalfRestored, Failed},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := failedTwice(t)
+			c.do(c.withDataTo(1))
+			if got := c.latest().dataRollbackState(); got != dataRollbackRunning {
+				t.Fatalf("state at first = %d, want %d", got, dataRollbackRunning)
+			}
+			tc.interfere(c)
+			c.settle()
+			c.rollOut()
+			d, _ := c.history().Deployment(4)
+			if d.dataRollbackState() != tc.state || d.Result() != tc.result {
+				t.Errorf("state = %d, %s; want %d, %s", d.dataRollbackState(), d.Result(), tc.state, tc.result)
+			}
+			if finished := tc.state == dataRollbackFinished; d.RestoresData() != finished || d.EndedEarly() == finished {
+				t.Errorf("RestoresData = %t, EndedEarly = %t", d.RestoresData(), d.EndedEarly())
+			}
+			if want := tc.state != dataRollbackHalfRestored; d.HasUndo() != want {
+				t.Errorf("HasUndo = %t, want %t", d.HasUndo(), want)
+			}
+		})
+	}
+}
+
+func TestRollbackTypes(t *testing.T) {
+	c := newShop(t)
+	c.deploy(c.checkpoint("db"), shopWeb(2))
+	c.do(c.rollBackTo(1))
+	c.rollOut()
+	c.apply(DeploymentRequest{Atomic: true}, shopService("worker", 1))
+	c.do(RollBackProject{Project: "shop", To: 3, Base: 4, Atomic: true, Why: "it timed out"})
+	c.do(c.withDataTo(1))
+	for i, want := range []RollbackType{NoRollback, NoRollback, RollbackOfCode, RollbackAfterFailure, RollbackOfData} {
+		if d := c.history().Deployments[i]; d.RollbackType() != want || d.EndedEarly() {
+			t.Errorf("deployment %d: type = %d, EndedEarly = %t; want type %d", d.Number, d.RollbackType(), d.EndedEarly(), want)
+		}
+	}
+}
+
+func sampleDeploymentRequest() *DeploymentRequest {
+	return &DeploymentRequest{ID: "r1", Command: CommandApply, Commit: "4f1c", Why: "release 2",
+		Remaining: []string{"worker"}, Checkpoint: 7, NoCheckpoint: true, Atomic: true,
+		ImagesFrom: "staging", ImagesCommit: "9e2d", Notes: []uint32{7}}
+}
+
+func sampleEnvSet() map[string]appspec.SetVariable {
+	return map[string]appspec.SetVariable{"TOKEN": {Value: "sealed:01", By: "alice", At: 3000,
+		Attachment: sampleAttachment}}
+}
+
+var sampleAttachment = appspec.Attachment{Database: "shop", Driver: "node",
+	RestoreHint: "orchctl postgres restore --database shop --at {time}"}
+
+// deploymentSamples all need DeploymentLevel.
+func deploymentSamples() map[string]Command {
+	spec := databaseSpec(appspec.Volume{Name: "a", Backup: &appspec.Backup{Checkpoint: appspec.CheckpointOff}})
+	request := sampleDeploymentRequest()
+	restored := []RestoredVolume{{Key: "db", From: RestoreSource{Key: "db", Backup: "4f1c"}}}
+	withEnv := databaseSpec()
+	withEnv.EnvSet = sampleEnvSet()
+	return map[string]Command{
+		"05-put-service-level-19-env-set":       PutService{Spec: withEnv},
+		"05-put-service-level-19-checkpoint":    PutService{Spec: spec},
+		"05-put-service-level-19-deployment":    PutService{Spec: databaseSpec(), Deployment: request},
+		"06-remove-service-level-19-deployment": RemoveService{Name: "web", Deployment: request},
+		"21-roll-back-level-19-deployment":      RollBack{Service: "web", Left: 2, To: 1, Deployment: request},
+		"27-stop-service-level-19-rollback":     StopService{Service: "web", Stopped: true, Rollback: 8},
+		"101-begin-standby-level-19-checkpoint": BeginStandby{Key: "db", Seen: 7, To: "n2", ForCheckpoint: true},
+		"120-begin-restore-level-19-rollback": BeginRestore{Request: "r1", Node: "n1", Volumes: restored,
+			Rollback: 8},
+
+		"180-put-project-level-19-share": PutProject{Name: "shop",
+			Settings: ProjectSettings{MaxShare: 50, LowPriority: true}},
+
+		"145-begin-checkpoint": BeginCheckpoint{Project: "shop", Request: "r1", Volumes: []string{"db"}, Timeout: 120e9,
+			By: "alice"},
+		"146-cancel-checkpoint": CancelCheckpoint{Project: "shop", ID: 7, Reason: "not copied in time"},
+		"147-report-checkpoint": ReportCheckpoint{Project: "shop", ID: 7, Key: "db", Node: "n2", Backup: "4f1c",
+			Series: 5},
+		"147-report-checkpoint-lost": ReportCheckpoint{Project: "shop", ID: 7, Key: "db", Node: "n2", Error: "no copy",
+			Failures: 1, Lost: true},
+		"148-roll-back-project": RollBackProject{Project: "shop", To: 1, Base: 2, Atomic: true, Request: "r1",
+			By: "alice", Why: "web failed"},
+		"149-begin-data-rollback": BeginDataRollback{Project: "shop", To: 1, Base: 2, Volumes: []string{"db"},
+			By: "alice", Why: "bad migration"},
+		"150-advance-data-rollback": AdvanceDataRollback{Project: "shop", Index: 8, Failure: "node n1 is down"},
+		"151-set-env": SetEnv{Request: "r1", By: "alice", Why: "rotation",
+			Services: []ServiceEnv{{Service: "web", Base: 2, Values: map[string]string{"TOKEN": "sealed:01"},
+				Attachments: map[string]appspec.Attachment{"TOKEN": sampleAttachment}}}},
+	}
+}
+
+func deploymentSnapshot() *State {
+	spec := databaseSpec(appspec.Volume{Name: "a", Backup: &appspec.Backup{Checkpoint: appspec.CheckpointRequired}})
+	spec.EnvSet = sampleEnvSet()
+	standby := StandbyCopy{ID: 7, Node: "n2", At: 2000, ScheduledID: 3, ScheduledAt: 1000}
+	history := ProjectHistory{
+		Project: "shop",
+		Deployments: []Deployment{{
+			Number: 2, Index: 8, At: 3000, By: "alice", Request: *sampleDeploymentRequest(),
+			Services: []DeployedService{{Name: "db", Revision: 3, Rollout: 2, Changed: true, Outcome: Failed,
+				Stopped: true}},
+			Dropped: []string{"cache"}, Outcome: Rolling, Reason: "it was canceled", AfterFailure: true,
+			To: 1, Volumes: []string{"a"}, Undo: 1, Migrated: true, NewImage: true, NextCheckpoint: 6,
+			MigratedNext: true, NextMigration: 3500,
+		}},
+		Checkpoints: []Checkpoint{{
+			ID: 6, Request: "r1", At: 1500, Deadline: 121_500, Repository: "5fe1", BeforeRestore: true, Canceled: true,
+			Volumes: []CheckpointVolume{{Key: "a", Copy: standby, Backup: "4f1c", Lost: true}},
+			Failure: BackupFailure{At: 2500, Count: 1, Reason: "no space"},
+		}},
+		Rollback: DataRollback{Phase: RollbackRestoring, Since: 3000, Index: 8, Source: 6, Pending: []string{"a"},
+			Replaced: true, Running: []string{"db"}},
+	}
+	revision := Revision{Number: 1, Build: 1, Spec: spec, SkipsBefore: true, DataRestored: true}
+	run := StandbyRun{ID: 9, From: "n1", To: "n3", Method: appspec.QuiescePause, Phase: StandbyCopying,
+		ForCheckpoint: true}
+	return &State{Level: DeploymentLevel, Applied: 9,
+		Projects:  []Project{{Name: "shop", Settings: ProjectSettings{MaxShare: 50, LowPriority: true}}},
+		Services:  []Service{{Name: "db", Spec: spec, Revisions: []Revision{revision}, Size: ServiceSize{900, 80_000}}},
+		Backups:   []BackupRecord{{Key: "a", Standby: standby, Run: run}},
+		Events:    []Event{{Index: 9, Kind: "volume-removed", Reason: "b", Share: "shop"}},
+		Histories: []ProjectHistory{history}}
+}
+
+func migrationSnapshot() *State {
+	migration := Deployment{Number: 1, Migrated: true, MigratedBy: []string{"web"}, MigratedAt: 3500,
+		RemovedVolumes: []string{"data"}}
+	return &State{Level: IntegrityLevel, Applied: 9, Projects: []Project{{Name: "shop"}},
+		Histories: []ProjectHistory{{Project: "shop", Deployments: []Deployment{migration}}}}
+}

@@ -14,11 +14,11 @@
 //  2. store.go receives the committed entry and decodes it.
 //  3. apply.go makes a draft of the next state, and discards its changes if the command is refused.
 //  4. The command's apply method checks and edits the draft. It stands with the command's type in
-//     command_SUBJECT.go; begin with command_row.go and command_service.go.
-//  5. store.go publishes the new State (state.go) and notifies the readers, which query it (view.go).
+//     command_SUBJECT.go; begin with container_commands.go and service_commands.go.
+//  5. store.go publishes the new State (state.go) and notifies the readers, which query it (state.go).
 //
 // The types that the state stores, and their queries, are in files without the prefix: dns.go has what
-// the commands in command_dns.go change. A row of the table is a Container; a Row only refers to one.
+// the commands in dns_commands.go change. A row of the table is a Container; a Row only refers to one.
 //
 // invariant.go checks what must hold in every state, and snapshot.go writes and reads a whole state.
 // Read level.go before you change a command or add a field, because two releases may share one log.

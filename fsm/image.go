@@ -187,3 +187,142 @@ func checkImages(s *State) error {
 	}
 	return nil
 }
+
+// ImageKeyPrefix, followed by the first digits of its key, names a pushed image in any project.
+const ImageKeyPrefix = "orch/image:"
+
+// ProjectImageName is a name that an isolated project has pushed an image as. It has that meaning
+// only in the project.
+type ProjectImageName struct {
+	Project string `json:"project"`
+	Name    string `json:"name"`
+}
+
+// ProjectImage returns the image that an isolated project has pushed as name.
+func (s *State) ProjectImage(project, name string) (KeptImage, bool) {
+	for _, i := range s.Images {
+		if slices.Contains(i.ProjectNames, ProjectImageName{project, name}) {
+			return i, true
+		}
+	}
+	return KeptImage{}, false
+}
+
+// IsForeignImage reports whether only other projects than the spec's have pushed an image. A tag
+// that the push has left on a node's engine must then not lead the spec to it.
+func (s *State) IsForeignImage(spec appspec.Spec, key string) bool {
+	i, _ := s.Image(key)
+	if len(i.ProjectNames) == 0 || len(i.Pushed) > 0 ||
+		slices.ContainsFunc(i.ProjectNames, func(n ProjectImageName) bool { return n.Project == spec.Project }) {
+		return false
+	}
+	return !slices.ContainsFunc(s.ProjectServices(spec.Project), func(sv Service) bool { // it had the image first
+		return sv.Spec.Image == spec.Image && sv.Newest().Fingerprint == key
+	})
+}
+
+// CheckImageProject returns an error unless a project can have image names of its own.
+func (s *State) CheckImageProject(project string) error {
+	switch p, ok := s.Project(project); {
+	case !ok:
+		return fmt.Errorf("%w: %q", ErrNoSuchProject, truncate(project))
+	case !p.Isolated:
+		return fmt.Errorf("%w: project %s is open, so its images are those of the whole cluster: push without a project", ErrProjectConflict, project)
+	}
+	return nil
+}
+
+func (d *draft) keepProjectImage(k KeepImage) error {
+	if err := d.CheckImageProject(k.Project); err != nil {
+		return err
+	}
+	if old, ok := d.ProjectImage(k.Project, k.Name); ok && old.Key == k.Key {
+		return nil
+	}
+	name := ProjectImageName{k.Project, k.Name}
+	d.dropImageNames(func(n ProjectImageName) bool { return n == name })
+	i, exists := findImage(d.Images, k.Key)
+	if !exists {
+		d.Images = slices.Insert(d.Images, i, KeptImage{Key: k.Key})
+	}
+	d.Images[i].ProjectNames = append(slices.Clip(d.Images[i].ProjectNames), name)
+	d.syncImages()
+	d.appendEvent(Event{Kind: "image-pushed", Project: k.Project, Reason: k.Name})
+	return nil
+}
+
+// dropImageNames removes names of projects from a copy of the images.
+func (d *draft) dropImageNames(drop func(ProjectImageName) bool) {
+	d.Images = slices.Clone(d.Images)
+	for i := range d.Images {
+		d.Images[i].ProjectNames = filter(d.Images[i].ProjectNames, func(n ProjectImageName) bool { return !drop(n) })
+	}
+}
+
+// RolledBackImage is an image that a rollback has taken from a service. The record outlives the
+// revisions, and ends when the service gets the image again.
+type RolledBackImage struct {
+	Name     string `json:"name"`
+	Key      string `json:"key"`      // see Revision.ImageKey
+	Revision uint64 `json:"revision"` // the last one that had the image, or 0 if that was in another cluster
+	At       int64  `json:"at"`       // timestamp of the rollback, ms
+	// Held is set if a user has rolled back from a pushed or built image, until Name is pushed again.
+	// Meanwhile, an apply that resolves Name to Key keeps the running image.
+	Held bool `json:"held,omitempty"`
+}
+
+// recordRolledBackImage records the image that b leaves, if it returns to another one.
+func (d *draft) recordRolledBackImage(s *Service, b RollBack, left, to Revision) {
+	if d.AtLevel() < DeploymentLevel || left.ImageKey() == "" || left.ImageKey() == to.ImageKey() {
+		return
+	}
+	if d.AtLevel() >= IntegrityLevel && left.Fingerprint != "" && left.Fingerprint == to.Fingerprint {
+		return // only one of the revisions knows the image's digest
+	}
+	byTag := left.Digest == "" && !strings.HasPrefix(left.Spec.Image, ImageKeyPrefix)
+	all := append(slices.Clip(s.RolledBackImages), RolledBackImage{Name: left.Spec.Image, Key: left.ImageKey(),
+		Revision: left.Number, At: d.Stamp, Held: !b.Failed && byTag && to.ImageKey() != ""})
+	s.RolledBackImages = all[max(0, len(all)-MaxRevisions):]
+}
+
+// releaseHeldImages ends the holds on a name that is pushed, even if it gets the same image as before.
+func (d *draft) releaseHeldImages(k KeepImage) {
+	for n, sv := range d.Services {
+		for i, image := range sv.RolledBackImages {
+			_, hasOwn := d.ProjectImage(sv.Spec.Project, k.Name)
+			usesSharedName := k.Project == "" && !hasOwn
+			reachesService := usesSharedName || k.Project == sv.Spec.Project
+			if image.Held && image.Name == k.Name && reachesService && !k.Restored {
+				d.Services = slices.Clone(d.Services)
+				d.Services[n].RolledBackImages = slices.Clone(d.Services[n].RolledBackImages)
+				d.Services[n].RolledBackImages[i].Held = false
+			}
+		}
+	}
+}
+
+// Registry holds the credentials for an image registry. Its key is Host.
+type Registry struct {
+	Host string `json:"host"`
+	User string `json:"user"`
+	// Secret is the password, sealed; see agent/cluster/pki.
+	Secret string `json:"secret"`
+	Since  int64  `json:"since"` // timestamp, ms
+	By     string `json:"by,omitempty"`
+}
+
+// MaxRegistries limits the number of registry logins.
+const MaxRegistries = 100
+
+func findRegistry(list []Registry, host string) (int, bool) {
+	return slices.BinarySearchFunc(list, host, func(r Registry, host string) int { return cmp.Compare(r.Host, host) })
+}
+
+// Registry returns the credentials for a host.
+func (s *State) Registry(host string) (Registry, bool) {
+	i, ok := findRegistry(s.Registries, host)
+	if !ok {
+		return Registry{}, false
+	}
+	return s.Registries[i], true
+}

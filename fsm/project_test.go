@@ -1,10 +1,14 @@
 package fsm
 
 import (
+	"bytes"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
+
+	"pgregory.net/rapid"
 
 	"orch/fsm/appspec"
 )
@@ -212,5 +216,264 @@ func TestOnlyItsOwnVolumesAreDeletableWithAProject(t *testing.T) {
 	s = mustApply(t, s, DefineNames{Project: "staging", Deletable: map[string]bool{"a": false}, Complete: true})
 	if staging, _ := s.Project("staging"); !slices.Equal(staging.DeletableVolumes, []string{"b"}) {
 		t.Errorf("deletable volumes = %v, want b", staging.DeletableVolumes)
+	}
+}
+
+func listedPreviewSnapshot() *State {
+	s := previewSnapshot()
+	s.Level, s.Projects[1].Preview.NameWasListed = DeploymentLevel, true
+	return s
+}
+
+func TestSharedWithBlocksNoPreview(t *testing.T) {
+	mail := isolatedSpec("staging", "mail")
+	mail.SharedWith = []string{"shop-beta"}
+	s := applyAll(t, clusterWithPreview(t), PutService{Spec: mail})
+	create := PutPreview{Parent: "shop", Name: "beta", Expires: 5}
+	released := *s
+	released.Level = ProjectLevel
+	wantApplyError(t, &released, create, "shared with a project")
+
+	s = applyAll(t, s, SetLevel{Level: DeploymentLevel, Seen: s.Applied}, create)
+	s = applyAll(t, s, PutPreview{Parent: "shop", Name: "beta", Expires: 6})
+	if s.MayCall("shop-beta", &mail) {
+		t.Error("the preview has the access that was meant for a project of its name")
+	}
+	if !s.MayCall("shop-beta", &appspec.Spec{Project: "staging", SharedWith: []string{"previews:shop"}}) {
+		t.Error("the preview may not call what is shared with all previews")
+	}
+	s = applyAll(t, s, RemovePreview{Parent: "shop", Name: "beta"}, PurgePreview{Project: "shop-beta"})
+	if sv, _ := s.Service(mail.Name); s.IsPreview("shop-beta") || !slices.Equal(sv.Spec.SharedWith, mail.SharedWith) {
+		t.Errorf("shared_with = %q after the preview's removal, want it unchanged", sv.Spec.SharedWith)
+	}
+}
+
+func TestReferencesToAnotherProjectBlockNothing(t *testing.T) {
+	referrer := isolatedSpec("staging", "cron")
+	referrer.DependsOn = map[string]string{"wiki-db": appspec.ConditionStarted + appspec.OptionalSuffix}
+	referrer.SharedWith = []string{"wiki", "previews:wiki"}
+	referrer.Aliases = []string{"wiki-db", "db"}
+	db := specInPreview("wiki", "db", "data")
+	applyAll(t, projectCluster(t), PutService{Spec: referrer},
+		DefineNames{Project: "staging", Names: []string{"wiki-db"}, Deletable: map[string]bool{"wiki-data": true}},
+		PutProject{Name: "wiki", Isolated: true}, PutService{Spec: db},
+		ReportVolumes{Node: "n1", Directories: []FoundDirectory{{Key: "wiki-data"}}},
+		RemoveService{Name: db.Name}, RemoveVolume{Key: "wiki-data"}, RemoveProject{Name: "wiki"})
+}
+
+func TestErrorsNameThePreviewThatBlocks(t *testing.T) {
+	s := clusterWithPreview(t)
+	for _, spec := range []appspec.Spec{
+		privateSpec("shop", "shop-pr-app"),
+		mounting(privateSpec("shop", "cron"), "shop-pr-data"),
+		withRoute(privateSpec("shop", "site"), "pr-shop.cdn.example", "/"),
+		withRoute(privateSpec("shop", "site"), "pr-shop.cdn.example", "/api"),
+	} {
+		wantApplyError(t, s, PutService{Spec: spec}, "'orchctl preview rm pr -p shop'")
+	}
+}
+
+func TestVolumeRemovalNamesTheProjectThatMountsIt(t *testing.T) {
+	s := applyAll(t, projectCluster(t), PutService{Spec: mounting(privateSpec("blog", "cron"), "data"), Share: true})
+	wantApplyError(t, s, RemoveVolume{Key: "data"}, "in use by service cron of project blog, db:")
+}
+
+var sampleOriginals = []OriginalName{
+	{OriginalProject, "shop", "Shop", "", true}, {OriginalVolume, "app-data", "app_data", "data", false},
+}
+
+func originalNameSamples() map[string]Command {
+	return map[string]Command{
+		"182-define-names-level-23":    DefineNames{Project: "shop", Originals: sampleOriginals},
+		"243-restore-project-level-23": RestoreProject{Project: Project{Name: "shop", OriginalNames: sampleOriginals}},
+	}
+}
+
+func originalNameSnapshot() *State {
+	return &State{Level: SafeDefaultsLevel, Applied: 9, Projects: []Project{{Name: "shop", OriginalNames: sampleOriginals}}}
+}
+
+func TestOriginalNamesAreReplacedAndBounded(t *testing.T) {
+	s := mustApply(t, projectCluster(t), SetLevel{Level: SafeDefaultsLevel, Seen: 1 << 20})
+	record := func(records ...OriginalName) []OriginalName {
+		s = mustApply(t, s, DefineNames{Project: "shop", Originals: records})
+		p, _ := s.Project("shop")
+		return p.OriginalNames
+	}
+
+	record(sampleOriginals...)
+	merged := []OriginalName{{OriginalVolume, "app-data", "App.Data", "", false}, {OriginalVolume, "app-data", "app-data", "", false}}
+	if got, want := record(merged...), slices.Concat(sampleOriginals[:1], merged); !slices.Equal(got, want) {
+		t.Errorf("records = %v, want %v", got, want)
+	}
+
+	var many []OriginalName
+	for i := range maxOriginalNames {
+		many = append(many, OriginalName{OriginalService, fmt.Sprint("s", i), fmt.Sprint("S", i), "", false})
+	}
+	record(many[:MaxProjectNames]...)
+	if got := record(many[MaxProjectNames:]...); !slices.Equal(got, slices.Concat(sampleOriginals[:1], many[1:])) {
+		t.Errorf("%d records begin with %v, want the project's and the newest others", len(got), got[:2])
+	}
+
+	tooLong := OriginalName{OriginalProject, "shop", strings.Repeat("x", MaxOriginalLength+1), "", false}
+	if err := applyError(s, DefineNames{Project: "shop", Originals: []OriginalName{tooLong}}); !errors.Is(err, ErrOutOfRange) {
+		t.Errorf("a long original: error = %v, want %v", err, ErrOutOfRange)
+	}
+}
+
+func separatedSpec(project string) appspec.Spec {
+	return appspec.Spec{Name: project + "-db", Image: "x", Project: project, Private: true,
+		Separated: appspec.Separated{Services: map[string]string{"db": project + "-db"}}}.WithDefaults()
+}
+
+func TestOnlyUnusedSeparatedNamesAreDropped(t *testing.T) {
+	s := mustApply(t, &State{}, InitCluster{ClusterID: "c1", Level: VolumeLevel})
+	s = mustApply(t, s, PutService{Spec: separatedSpec("running")})
+	s = mustApply(t, s, ExpectVolume{Key: "data", Project: "p0"})
+	for i := range maxSeparatedProjects {
+		spec := separatedSpec(fmt.Sprint("p", i))
+		s = mustApply(t, mustApply(t, s, PutService{Spec: spec}), RemoveService{Name: spec.Name})
+	}
+	for project, want := range map[string]string{"running": "running-db", "p0": "p0-db", "p1": ""} {
+		if got := s.SeparatedNames(project).Services["db"]; got != want {
+			t.Errorf("db of project %s = %q, want %q", project, got, want)
+		}
+	}
+}
+
+func TestSharedVolumeNeverBecomesAnIsolatedProjects(t *testing.T) {
+	for _, scopes := range [][2]string{{appspec.ScopeCluster, appspec.ScopeCluster},
+		{appspec.ScopeNode, appspec.ScopeNode}, {appspec.ScopeNode, ""}} {
+		for _, project := range []string{"", "shop"} {
+			owner, user := mounting(privateSpec(project, "app"), "files"), mounting(isolatedSpec("staging", "app"), "files")
+			owner.Volumes[0].Scope, user.Volumes[0].Scope = scopes[0], scopes[1]
+			s := mustApply(t, projectCluster(t), PutService{Spec: owner})
+			for _, c := range []Command{PutService{Spec: user, Share: true}, RemoveService{Name: "app"}, PutService{Spec: user, Restart: "r"}} {
+				s = mustApply(t, s, c)
+				if got, ok := s.VolumeOwner("files"); got == "staging" || !ok {
+					t.Errorf("scopes %q, project %q, after %T: owner = %q, %t; want another than staging", scopes, project, c, got, ok)
+				}
+			}
+			owner.Volumes[0].Scope = scopes[1]
+			if got, _ := mustApply(t, s, PutService{Spec: owner, Share: true}).VolumeOwner("files"); got != project && scopes[1] != "" {
+				t.Errorf("scopes %q: owner after a new apply = %q, want %q", scopes, got, project)
+			}
+		}
+	}
+}
+
+func TestIsolatedProjectOwnsAVolumeThatItCreates(t *testing.T) {
+	for _, scope := range []string{appspec.ScopeCluster, appspec.ScopeNode} {
+		first, second := mounting(isolatedSpec("staging", "app"), "files"), mounting(privateSpec("shop", "app"), "files")
+		first.Volumes[0].Scope, second.Volumes[0].Scope = scope, scope
+		s := projectCluster(t)
+		for _, c := range []Command{PutService{Spec: first, Share: true}, PutService{Spec: second, Share: true}, RemoveService{Name: first.Name}} {
+			s = mustApply(t, s, c)
+			if got, _ := s.VolumeOwner("files"); got != "staging" {
+				t.Errorf("scope %s, after %T: owner = %q, want staging", scope, c, got)
+			}
+		}
+	}
+}
+
+func TestOnlyFreeVolumeNamesAreReserved(t *testing.T) {
+	s := mustApply(t, projectCluster(t), PutService{Spec: mounting(privateSpec("shop", "app"), "staging-taken")})
+	for project, volume := range map[string]string{"staging": "taken", "shop": "files"} {
+		if err := applyError(s, DefineNames{Project: project, Volumes: []string{volume}}); !errors.Is(err, ErrProjectConflict) {
+			t.Errorf("%s of %s: error = %v, want a conflict", volume, project, err)
+		}
+	}
+	if owner, _ := mustApply(t, s, DefineNames{Project: "staging", Volumes: []string{"files"}}).VolumeOwner("staging-files"); owner != "staging" {
+		t.Errorf("owner = %q, want staging", owner)
+	}
+}
+
+// drawProjectCommand draws from names that collide: a-b is the b of project a, and a project too.
+func drawProjectCommand(t *rapid.T, s *State) Command {
+	project, name, volume := oneOf(t, "a", "a-b", "c"), oneOf(t, "x", "b-x", "a-x", "a-b-x"), oneOf(t, "v", "b-v", "a-v", "a-b-v")
+	record, _ := s.Project(project)
+	sv, _ := s.Service(oneOf(t, name, SeparatedName(project, name, 0)))
+	switch drawUniform(t, 10) {
+	case 0:
+		return PutProject{Name: project, Isolated: true, Base: maybeStale(t, record.Index), Settings: ProjectSettings{Ports: oneOf(t, nil, []int{}, []int{80})}}
+	case 1:
+		return RemoveProject{Name: project}
+	case 2:
+		return DefineNames{Project: project, Names: []string{name}, Complete: oneOf(t, true, false),
+			Deletable: map[string]bool{volume: oneOf(t, true, false)}, Volumes: oneOf(t, nil, []string{volume})}
+	case 3:
+		return oneOf[Command](t, RemoveService{Name: sv.Name}, RemoveVolume{Key: volume})
+	case 4:
+		return RollBack{Service: sv.Name, Left: sv.Newest().Number, To: max(1, sv.Newest().Number) - 1}
+	}
+	spec := mounting(privateSpec(oneOf(t, project, project, ""), name), volume)
+	if drawUniform(t, 3) > 0 {
+		spec = mounting(isolatedSpec(project, name), SeparatedName(project, volume, 0))
+		spec.Separated.Volumes = map[string]string{volume: spec.Volumes[0].Name}
+	}
+	spec.Volumes[0].Scope, spec.SharedWith = oneOf(t, appspec.ScopeCluster, appspec.ScopeNode),
+		oneOf(t, nil, []string{"a", "c"})
+	return PutService{Spec: spec, KeepProject: oneOf(t, true, false)}
+}
+
+// Without Share, no command moves a service or begins to share a volume across an isolation. The
+// commands are also idempotent, modify no published state, and do the same after a snapshot.
+func TestIsolatedProjectsKeepWhatIsTheirs(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		s := &State{Level: ProjectLevel}
+		for range 30 {
+			c, before := drawProjectCommand(t, s), snapshotBytes(t, s)
+			restored, err := ReadSnapshot(bytes.NewReader(before))
+			if err != nil {
+				t.Fatal(err)
+			}
+			next, _, _ := Apply(s, s.Applied+1, 1, 1, c)
+			twice, _, _ := Apply(next, s.Applied+2, 1, 1, c)
+			other, _, _ := Apply(restored, s.Applied+1, 1, 1, c)
+			if !bytes.Equal(before, snapshotBytes(t, s)) || !sameContent(t, next, other) || !sameContent(t, next, twice) {
+				t.Fatalf("%#v modifies its input, differs after a snapshot, or changes the state again:\n%s\n%s", c, snapshotBytes(t, next), snapshotBytes(t, twice))
+			}
+			for _, now := range next.Services {
+				old, existed := s.Service(now.Name)
+				crosses := func(project string) bool {
+					return project != now.Spec.Project && (s.IsIsolated(project) || s.IsIsolated(now.Spec.Project))
+				}
+				if existed && crosses(old.Spec.Project) {
+					t.Fatalf("%#v moves %s from project %q", c, now.Name, old.Spec.Project)
+				}
+				volume := now.Spec.Volumes[0].Name
+				users := s.VolumeProjects(volume)
+				if _, had := old.Spec.Volume(volume); !had && !slices.Contains(users, now.Spec.Project) && slices.ContainsFunc(users, crosses) {
+					t.Fatalf("%#v mounts %s of %q", c, volume, users)
+				}
+			}
+			s = next
+		}
+	})
+}
+
+func TestExternalVolumeBelongsToProjectThatTookItOver(t *testing.T) {
+	for _, c := range []struct {
+		level          int
+		importer, want string
+	}{
+		{ResilienceLevel, "staging", "staging"},
+		{ResilienceLevel, "shop", ""},
+		{IntegrityLevel, "staging", ""},
+	} {
+		s := mustApply(t, &State{}, InitCluster{ClusterID: "c1", Level: c.level})
+		s = mustApply(t, s, PutNode{Node: Node{ID: "n1", RaftAddr: "r", APIAddr: "a"}})
+		s = mustApply(t, s, PutProject{Name: "staging", Isolated: true})
+		s = mustApply(t, s, ImportVolume{Key: "extra", Node: "n1", Incoming: "i", TakeOver: TakeOver{Project: c.importer}})
+
+		imported, _ := s.Volume("extra")
+		found := []FoundDirectory{{Key: "extra", Epoch: imported.Epoch}}
+		s = mustApply(t, s, ReportVolumes{Node: "n1", Seen: s.Applied, Directories: found})
+		s = mustApply(t, s, PutService{Spec: mounting(isolatedSpec("staging", "db"), "extra"), Share: true})
+
+		if record, _ := s.Volume("extra"); record.Project != c.want {
+			t.Errorf("level %d, imported for %s: project = %q, want %q", c.level, c.importer, record.Project, c.want)
+		}
 	}
 }

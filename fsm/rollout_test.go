@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"errors"
+	"math/rand/v2"
 	"reflect"
 	"slices"
 	"testing"
@@ -339,4 +340,203 @@ func TestRowsAreNeverLost(t *testing.T) {
 			}
 		}
 	})
+}
+
+func firstResponseSample() ReportResponses {
+	return ReportResponses{Node: "n1", Service: "acts", Revision: 2, FirstResponse: FirstResponseAwaited}
+}
+
+func firstResponseSnapshot() *State {
+	spec := appspec.Spec{Name: "web", Rollout: appspec.Rollout{MaxErrors: "5%"}}
+	revision := Revision{Number: 2, Build: 2, Spec: spec, FirstResponse: FirstResponseAwaited, ResponseWaitFrom: 10_000}
+	web := Service{Name: "web", Spec: spec, Revisions: []Revision{revision}}
+	return &State{Level: ExplicitSettingsLevel, Applied: 9, Services: []Service{web}}
+}
+
+// awaitingUpdate returns a state in which revision 2 has kept a request waiting.
+func awaitingUpdate(t *testing.T) *State {
+	s := twoNodeCluster(t)
+	s = mustApply(t, s, SetLevel{Level: ExplicitSettingsLevel, Seen: s.Applied})
+
+	spec := s.Services[0].Spec
+	spec.Image = "acts:next"
+	spec.Rollout.MaxErrors = "5%"
+	s = mustApply(t, s, PutService{Spec: spec})
+
+	return mustApply(t, s, firstResponseSample())
+}
+
+func TestFirstResponseOnlyMovesForward(t *testing.T) {
+	s := awaitingUpdate(t)
+	waitFrom := s.Services[0].Newest().ResponseWaitFrom
+
+	for _, step := range []struct{ reported, want FirstResponse }{
+		{FirstResponseAwaited, FirstResponseAwaited},
+		{"", FirstResponseAwaited},
+		{FirstResponseSeen, FirstResponseSeen},
+		{FirstResponseAwaited, FirstResponseSeen},
+	} {
+		report := ReportResponses{Node: "n2", Service: "acts", Revision: 2, FirstResponse: step.reported}
+		next, _, err := Apply(s, s.Applied+1, 1, s.Stamp+1000, report)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		s = next
+		if r := s.Services[0].Newest(); r.FirstResponse != step.want || r.ResponseWaitFrom != waitFrom {
+			t.Errorf("after %q: %q from %d, want %q from %d", step.reported, r.FirstResponse, r.ResponseWaitFrom,
+				step.want, waitFrom)
+		}
+	}
+
+	invalid := ReportResponses{Node: "n2", Service: "acts", Revision: 2, FirstResponse: "soon"}
+	if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, invalid); !errors.Is(err, ErrOutOfRange) {
+		t.Errorf("an unknown value: %v, want %v", err, ErrOutOfRange)
+	}
+}
+
+func TestFirstResponseIsAwaitedWhileTheSameUpdateContinues(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*appspec.Spec)
+		want   FirstResponse
+	}{
+		"a longer wait": {func(s *appspec.Spec) { s.Rollout.HealthyWithin *= 2 }, FirstResponseAwaited},
+		"no limit":      {func(s *appspec.Spec) { s.Rollout.MaxErrors = "" }, ""},
+		"another image": {func(s *appspec.Spec) { s.Image = "acts:fixed" }, ""},
+	} {
+		s := awaitingUpdate(t)
+		spec := s.Services[0].Spec
+		c.change(&spec)
+
+		r := mustApply(t, s, PutService{Spec: spec}).Services[0].Newest()
+		if r.Number != 3 || r.FirstResponse != c.want {
+			t.Errorf("%s: revision %d has %q, want 3 with %q", name, r.Number, r.FirstResponse, c.want)
+		}
+	}
+}
+
+func TestResponseReportsAreCountedOnce(t *testing.T) {
+	s := twoNodeCluster(t)
+	s = mustApply(t, s, SetLevel{Level: TrafficLevel, Seen: s.Applied})
+	spec := s.Services[0].Spec
+	spec.Image = "acts:next"
+	s = mustApply(t, s, PutService{Spec: spec})
+	one := comparisonOf(1, 10, 0, 90)
+	two := one.Add(one)
+	for _, r := range []ResponseReport{{"n2", one}, {"n1", one}, {"n1", two}, {"n1", two}, {"n1", one}} {
+		s = mustApply(t, s, ReportResponses{r.Node, "acts", 2, r.Total, ""})
+	}
+	sum, otherSettings, otherImage := two.Add(one), spec, spec
+	otherSettings.Rollout.MaxErrors, otherImage.Image = "5%", "acts:fixed"
+	for name, c := range map[string]struct {
+		end    Command
+		newest Comparison
+	}{
+		"finished":       {EndRollout{Service: "acts", Revision: 2, Outcome: Good}, sum},
+		"rolled back":    {RollBack{Service: "acts", Left: 2, To: 1, Failed: true}, Comparison{}},
+		"other settings": {PutService{Spec: otherSettings}, sum},
+		"other image":    {PutService{Spec: otherImage}, Comparison{}},
+	} {
+		ended := mustApply(t, s, c.end)
+		if sv := ended.Services[0]; sv.Revisions[1].Responses != sum || sv.Newest().Responses != c.newest || sv.ResponseReports != nil {
+			t.Errorf("%s: service = %+v, want %+v in revision 2, %+v in the newest, and no reports", name, sv, sum, c.newest)
+		}
+		if _, _, err := Apply(ended, ended.Applied+1, 1, s.Stamp, ReportResponses{"n2", "acts", 2, two, ""}); !errors.Is(err, ErrStale) {
+			t.Errorf("%s: late report: %v, want %v", name, err, ErrStale)
+		}
+	}
+	for c, want := range map[ReportResponses]error{
+		{"n9", "acts", 2, one, ""}:                          ErrNoSuchNode,
+		{"n1", "none", 2, one, ""}:                          ErrNoSuchService,
+		{"n1", "acts", 2, comparisonOf(51, 50, 0, 50), ""}:  ErrOutOfRange,
+		{"n1", "acts", 2, comparisonOf(0, 1<<60, 0, 1), ""}: ErrOutOfRange,
+		{"n1", "acts", 2, Comparison{Excess: -1 << 63}, ""}: ErrOutOfRange,
+	} {
+		if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, c); !errors.Is(err, want) {
+			t.Errorf("%+v: %v, want %v", c, err, want)
+		}
+	}
+}
+
+func comparisonOf(failures, requests, oldFailures, oldRequests int64) Comparison {
+	return CompareWindow(ResponseCounts{Requests: requests, Failures: failures}, ResponseCounts{Requests: oldRequests, Failures: oldFailures})
+}
+
+func TestComparisonVerdicts(t *testing.T) {
+	for name, c := range map[string]struct {
+		responses       Comparison
+		limit           appspec.Percent
+		exceeds, tooFew bool
+	}{
+		"above the limit":         {comparisonOf(14, 200, 0, 1800), "5%", true, false},
+		"at the limit":            {comparisonOf(14, 200, 0, 1800), "7%", false, false},
+		"no limit":                {comparisonOf(200, 200, 0, 1800), "", false, false},
+		"zero and a small excess": {comparisonOf(50, 50000, 0, 50000), "0%", true, false},
+		"zero and one failure":    {comparisonOf(1, 200, 0, 200), "0%", false, true},
+		"zero and no failure":     {comparisonOf(0, 200, 0, 200), "0%", false, false},
+		"few requests":            {comparisonOf(19, 19, 0, 1800), "5%", false, true},
+		"no old version":          {comparisonOf(500, 500, 0, 0), "5%", false, true},
+		"better than before":      {comparisonOf(100, 500, 400, 500), "5%", false, false},
+		"worse than a bad one":    {comparisonOf(400, 500, 250, 500), "5%", true, false},
+		"a late outage of both":   {comparisonOf(0, 100, 0, 900).Add(comparisonOf(900, 900, 100, 100)), "0%", false, false},
+	} {
+		if exceeds, tooFew := c.responses.Exceeds(c.limit), c.responses.TooFew(c.limit); exceeds != c.exceeds || tooFew != c.tooFew {
+			t.Errorf("%s: Exceeds = %v and TooFew = %v, want %v and %v", name, exceeds, tooFew, c.exceeds, c.tooFew)
+		}
+	}
+}
+
+// simulateRollout reports whether an update is rolled back. In 60 windows, the new version's share
+// of the traffic grows from 10% to 90%, and the verdict is evaluated after each.
+func simulateRollout(rng *rand.Rand, perWindow int, limit appspec.Percent, excess float64, errorRate func(window int) float64) bool {
+	var total Comparison
+	for window := range 60 {
+		var updated, old ResponseCounts
+		for range perWindow {
+			version, rate := &old, errorRate(window)
+			if rng.Float64() < 0.1+0.8*float64(window)/59 {
+				version, rate = &updated, rate+excess
+			}
+			if version.Requests++; rng.Float64() < rate {
+				version.Failures++
+			}
+		}
+		if total = total.Add(CompareWindow(updated, old)); total.Exceeds(limit) {
+			return true
+		}
+	}
+	return false
+}
+
+func TestSimulatedRollouts(t *testing.T) {
+	const runs = 1000
+	constant := func(rate float64) func(int) float64 { return func(int) float64 { return rate } }
+	for _, c := range []struct {
+		name      string
+		limit     appspec.Percent
+		excess    float64
+		errorRate func(int) float64
+		min, max  int // rollbacks, with 50 requests in a window
+	}{
+		{"both fail 1%", "0%", 0, constant(0.01), 0, 0},
+		{"both fail 10%", "0%", 0, constant(0.1), 0, 0},
+		{"both fail 50%", "0%", 0, constant(0.5), 0, 0},
+		{"both fail 80% in the last third", "0%", 0, func(window int) float64 { return 0.8 * float64(window/40) }, 0, 0},
+		{"new fails 2%", "5%", 0.02, constant(0), 0, 10},
+		{"new fails 10%", "5%", 0.1, constant(0), runs, runs},
+		{"new fails 100%", "5%", 1, constant(0), runs, runs},
+	} {
+		for _, perWindow := range []int{3, 50} {
+			rng, rollbacks := rand.New(rand.NewPCG(1, 2)), 0
+			for range runs {
+				if simulateRollout(rng, perWindow, c.limit, c.excess, c.errorRate) {
+					rollbacks++
+				}
+			}
+			t.Logf("%s, %d requests in a window: %d of %d rolled back", c.name, perWindow, rollbacks, runs)
+			if rollbacks > c.max || perWindow == 50 && rollbacks < c.min {
+				t.Errorf("%s: %d rollbacks, want %d to %d", c.name, rollbacks, c.min, c.max)
+			}
+		}
+	}
 }

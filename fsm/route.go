@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"orch/fsm/appspec"
 )
@@ -179,4 +180,36 @@ func (s *State) withoutTakenRoutes(sv Service, target appspec.Spec) appspec.Spec
 	}
 
 	return target
+}
+
+// CheckRedirects returns a SpecError for the redirects of spec that no request can reach, or nil.
+// It is not part of Validate because earlier releases accepted them: one that was already
+// unreachable in the stored spec must not block other changes to the service.
+func (s *State) CheckRedirects(spec appspec.Spec) error {
+	stored, _ := s.Service(spec.Name)
+	var faults appspec.SpecError
+	for _, from := range sortedKeys(spec.Redirect) {
+		if _, had := stored.Spec.Redirect[from]; had && stored.Spec.UnreachableRedirect(from) != "" {
+			continue
+		}
+		if want := spec.UnreachableRedirect(from); want != "" {
+			faults = append(faults, appspec.Fault{"redirect." + from, "", "no request reaches this redirect: " + want})
+		}
+	}
+	if len(faults) == 0 {
+		return nil
+	}
+	return faults
+}
+
+// hostChangeSuffix returns the suffix of an event that lists a service's new hosts, or "" if they
+// are unchanged. The text is part of the replicated state.
+func hostChangeSuffix(before, after appspec.Spec) string {
+	switch {
+	case slices.Equal(before.Hosts, after.Hosts):
+		return ""
+	case len(after.Hosts) == 0:
+		return "; answers to every name"
+	}
+	return "; answers to " + strings.Join(after.Hosts, ", ")
 }

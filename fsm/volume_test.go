@@ -1,9 +1,14 @@
 package fsm
 
 import (
+	"bytes"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
+	"time"
+
+	"pgregory.net/rapid"
 
 	"orch/fsm/appspec"
 )
@@ -246,4 +251,246 @@ func TestStoppedServiceGetsNoContainer(t *testing.T) {
 	place := Place{Service: "db", Number: 1, Node: "n1", Port: 8000}
 	wantRefusal(t, stoppedAt(ProjectLevel), place, ErrStale, "has been stopped")
 	mustApply(t, stoppedAt(ProjectLevel-1), place) // as the released levels do
+}
+
+func TestRestoreWaitsForTheConfirmedLease(t *testing.T) {
+	declare := func(s *State, delay time.Duration) *State {
+		v := appspec.Volume{Scope: appspec.ScopeCluster, Backup: &appspec.Backup{}}
+		if delay > 0 {
+			v.IfLost, v.RestoreAfter = appspec.IfLostRestore, appspec.Duration(delay)
+		}
+		return mustApply(t, s, withVolume("db", 1, v))
+	}
+	s := runOn(t, declare(threeNodes(t, BackupLevel), 0), "db", "n1")
+	record, _ := s.Volume("data")
+	confirm := func(delay time.Duration) ConfirmLease {
+		return ConfirmLease{Key: "data", Node: "n1", Epoch: record.Epoch, Delay: appspec.Duration(delay)}
+	}
+	want := func(when string, want time.Duration) {
+		t.Helper()
+		if got, ok := s.LeaseDelay("data"); ok != (want > 0) || ok && got != want {
+			t.Fatalf("%s: LeaseDelay = %s, %t; want %s", when, got, ok, want)
+		}
+	}
+
+	s = declare(s, time.Hour)
+	want("turned on, which the owner may not know", 0)
+	otherNode, otherEpoch := confirm(time.Hour), confirm(time.Hour)
+	otherNode.Node, otherEpoch.Epoch = "n2", record.Epoch+1
+	for _, stale := range []ConfirmLease{otherNode, otherEpoch, confirm(time.Minute), confirm(0)} {
+		if err := applyError(s, stale); !errors.Is(err, ErrStale) {
+			t.Errorf("%+v: %v, want ErrStale", stale, err)
+		}
+	}
+	s = mustApply(t, mustApply(t, s, confirm(time.Hour)), confirm(time.Hour))
+	want("confirmed", time.Hour)
+	s = declare(s, time.Minute)
+	want("shortened, which the owner may not know", time.Hour)
+	s = mustApply(t, s, confirm(time.Minute))
+	want("shortened and confirmed", time.Minute)
+	s = declare(s, time.Hour)
+	want("lengthened", time.Hour)
+	s = declare(s, 0)
+	want("turned off", 0)
+	s = declare(mustApply(t, s, confirm(0)), time.Minute)
+	want("turned on after the owner has dropped its lease", 0)
+
+	s = mustApply(t, s, confirm(time.Minute))
+	s = mustApply(t, reportData(t, s, "n1", "data"), SetNodeStatus{ID: "n1", Seen: s.Nodes[0].Index, Status: NodeDead})
+	record, _ = s.Volume("data")
+	s = mustApply(t, s, MoveVolume{Key: "data", Seen: record.Index, To: "n2", Abandon: true})
+	want("with a new owner", 0)
+}
+
+// gunicorn resets the connections in its listen backlog when it stops, so they get time to be served.
+func TestPauseWaitsForTheConnectionsOfAComposeService(t *testing.T) {
+	for _, c := range []struct {
+		level   int
+		project string
+		want    int64
+	}{{18, "shop", 2000}, {18, "", 0}, {17, "shop", 0}} {
+		spec := appspec.Spec{Name: "web", Protocol: appspec.TCP, Drain: appspec.Duration(time.Minute),
+			Project: c.project}
+		row := Container{Service: "web", Number: 1, Desired: Running, Observed: Running}
+		d := &draft{State: State{Level: c.level, Services: []Service{{Name: "web", Spec: spec}}, Containers: []Container{row}}}
+		d.pause(row, "its volume moves")
+		if got := d.Containers[0].DrainDeadline; got != c.want {
+			t.Errorf("%+v: the drain lasts %d ms", c, got)
+		}
+	}
+}
+
+var testVolumeKeys = []string{"a", "a", "b", "c.1", "c.2"}
+
+func drawVolumeSpec(t *rapid.T, name string) appspec.Spec {
+	s := appspec.Spec{Name: name, Image: oneOf(t, "a:1", "a:2"), Private: true,
+		Scale: appspec.Scale{Max: oneOf(t, 1, 1, 3)}}
+	for _, volume := range oneOf(t, []string{"a"}, []string{"a"}, []string{"b"}, []string{"a", "b"}, []string{"c"}, nil) {
+		scope := oneOf(t, appspec.ScopeCluster, appspec.ScopeCluster, appspec.ScopeCluster, "", appspec.ScopeNode)
+		if volume == "c" {
+			scope = appspec.ScopeReplica
+		}
+		s.Volumes = append(s.Volumes, appspec.Volume{Name: volume, Target: "/" + volume, Scope: scope})
+	}
+	return s.WithDefaults()
+}
+
+// drawVolumeCommand draws what users, nodes and the leader may propose about volumes, in any order.
+func drawVolumeCommand(t *rapid.T, s *State) Command {
+	service, node, key := oneOf(t, testServices...), oneOf(t, testNodes[:3]...), oneOf(t, testVolumeKeys...)
+	record, _ := s.Volume(key)
+	if moving := filter(s.Volumes, VolumeRecord.Moving); len(moving) > 0 && drawUniform(t, 2) == 0 {
+		m := oneOf(t, moving...).Move
+		finish := FinishMove{ID: m.ID, Node: m.To, Copied: oneOf(t, testVolumeKeys, testVolumeKeys, nil)}
+		for _, row := range s.Containers {
+			if row.Paused && row.Observed != Stopped && drawUniform(t, 2) == 0 {
+				return Observe{Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation, Phase: Stopped}
+			}
+		}
+		if drawUniform(t, 12) == 0 {
+			return AbortMove{ID: m.ID, Reason: drawReason(t)}
+		}
+		return oneOf[Command](t, ReportMove{ID: m.ID, Node: m.To, Copied: true}, FreezeMove{ID: m.ID}, finish)
+	}
+	switch n := drawUniform(t, 24); {
+	case n < 3:
+		return PutService{Spec: drawVolumeSpec(t, service), DataFrom: oneOf(t, "", node)}
+	case n < 7:
+		return Place{Service: service, Number: 1 + drawUniform(t, 2), Node: oneOf(t, node, record.Node), Port: 8000 + drawUniform(t, 50)}
+	case n < 12 && len(s.Containers) > 0:
+		return drawRowCommand(t, s, oneOf(t, s.Containers...))
+	case n < 15:
+		return MoveVolume{Key: key, Seen: maybeStale(t, record.Index), To: node, Abandon: drawUniform(t, 8) == 0}
+	case n < 17:
+		report := ReportVolumes{Node: node, Seen: maybeStale(t, s.Applied)}
+		for _, r := range s.Volumes {
+			if (r.Node == node) == (drawUniform(t, 10) > 0) {
+				report.Directories = append(report.Directories, FoundDirectory{Key: r.Key, Epoch: r.Epoch})
+			}
+		}
+		return report
+	}
+	sv, _ := s.Service(service)
+	n, _ := s.Node(node)
+	return oneOf[Command](t,
+		RemoveVolume{Key: key, Node: oneOf(t, "", node)}, ExpectVolume{Key: key}, RemoveService{Name: service},
+		ImportVolume{Key: key, Node: node, Epoch: record.Epoch, Incoming: fmt.Sprint("import-", s.Applied)},
+		StopService{Service: service, Stopped: drawUniform(t, 3) == 0}, ShareVolumes{Node: "n1", With: "n2", Shared: true},
+		SetNodeStatus{ID: node, Seen: n.Index, Status: oneOf(t, NodeAlive, NodeAlive, NodeDead)}, RemoveNode{ID: oneOf(t, node, "n4", "n4", "n4")},
+		RollBack{Service: service, Left: sv.Newest().Number, To: sv.Newest().Number - 1},
+		BeginTask{Service: service, Build: sv.Newest().Build, Node: node}, EndTask{Service: service, Build: sv.Task.Build, Attempt: sv.Task.Attempt, Node: sv.Task.Node, Good: true},
+	)
+}
+
+// eachVolumeStep draws a log and calls check with the states around each command that was accepted.
+func eachVolumeStep(t *rapid.T, check func(before, after *State, c Command)) {
+	eachVolumeStepAt(t, oneOf(t, VolumeLevel, BackupLevel), check)
+}
+
+func eachVolumeStepAt(t *rapid.T, level int, check func(before, after *State, c Command)) {
+	s := &State{Level: level}
+	for _, id := range testNodes[:3] {
+		s, _, _ = Apply(s, s.Applied+1, 1, 0, PutNode{Node: Node{ID: id, RaftAddr: "raft-" + id, APIAddr: "api-" + id}})
+	}
+	for range 60 + drawUniform(t, 120) {
+		draw, elapsed := drawVolumeCommand, int64(100)
+		if level >= BackupLevel && drawUniform(t, 3) > 0 {
+			draw, elapsed = drawRestoreCommand, 4000
+		}
+		c := draw(t, s)
+		next, _, err := Apply(s, s.Applied+1, 1, s.Stamp+elapsed, c)
+		if broken := Check(next); broken != nil {
+			t.Fatalf("after %#v: %v", c, broken)
+		}
+		next.Events = nil // they would be most of each snapshot that a test compares
+		if err == nil {
+			check(s, next, c)
+		}
+		s = next
+	}
+}
+
+// A volume changes its location only together with its epoch, and only by a finished move of idle
+// containers, by a restore, or because the user replaced its data.
+func TestVolumeHasOneOwner(t *testing.T) {
+	finished, restored := 0, 0
+	rapid.Check(t, func(t *rapid.T) {
+		eachVolumeStep(t, func(before, after *State, c Command) {
+			for _, was := range before.Volumes {
+				now, kept := after.Volume(was.Key)
+				if _, removed := c.(RemoveVolume); !kept || was.Node == "" || removed {
+					continue
+				}
+				if now.Epoch == was.Epoch {
+					if !before.SameLocation(was.Node, now.Node) || now.State == VolumeNew && was.State != VolumeNew {
+						t.Fatalf("%#v turned %+v into %+v within one epoch", c, was, now)
+					}
+					continue
+				}
+				if _, ok := c.(FinishRestore); ok {
+					checkRestoreSwitch(t, before, was, now)
+					restored++
+					continue
+				}
+				move, _ := c.(MoveVolume)
+				_, imported := c.(ImportVolume)
+				_, moved := c.(FinishMove)
+				if now.Epoch < was.Epoch || !move.Abandon && !(before.VolumeIdle(was.Key) && (imported || moved)) {
+					t.Fatalf("%#v turned %+v into %+v; rows %+v", c, was, now, before.VolumeRows(was.Key))
+				}
+				if moved && was.State != VolumeNew && now.Incoming == "" {
+					t.Fatalf("%#v moved %+v without its data", c, was)
+				}
+				if moved {
+					finished++
+				}
+			}
+		})
+	})
+	if finished == 0 || restored == 0 {
+		t.Errorf("the logs finished %d moves and %d restores, want some of each", finished, restored)
+	}
+}
+
+// A generation starts only at the location that owns its volumes, never while they are frozen, and
+// never as a second writer.
+func TestContainersStartOnTheCurrentEpoch(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		eachVolumeStep(t, func(before, after *State, c Command) {
+			for _, row := range after.Containers {
+				old, existed := before.Container(row.Service, row.Number)
+				if existed && old.Generation == row.Generation {
+					continue
+				}
+				for _, r := range after.RowVolumes(row) {
+					if r.Frozen() || !after.SameLocation(r.Node, row.Node) {
+						t.Fatalf("%#v started %+v on %+v", c, row, r)
+					}
+				}
+				sv, _ := after.Service(row.Service)
+				if _, single := after.SingleWriter(sv.Spec); single && !existed && len(after.Rows(row.Service)) > 1 {
+					t.Fatalf("%#v placed a second writer: %+v", c, after.Rows(row.Service))
+				}
+			}
+		})
+	})
+}
+
+func TestVolumeCommandsAreIdempotentAndLeaveOldStatesAlone(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		var published []*State
+		var written [][]byte
+		eachVolumeStep(t, func(_, after *State, c Command) {
+			published, written = append(published, after), append(written, snapshotBytes(t, after))
+			twice, _, _ := Apply(after, after.Applied+1, 1, after.Stamp, c)
+			if twice.Changed != after.Changed && !sameContent(t, after, twice) {
+				t.Fatalf("%#v changes the state again:\n%s\n%s", c, snapshotBytes(t, after), snapshotBytes(t, twice))
+			}
+		})
+		for i, s := range published {
+			if !bytes.Equal(written[i], snapshotBytes(t, s)) {
+				t.Fatalf("state %d was written to after it was published", i)
+			}
+		}
+	})
 }
