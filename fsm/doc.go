@@ -13,12 +13,16 @@
 //  1. codec.go encodes it as a log entry. command.go has the table of all commands and their numbers.
 //  2. store.go receives the committed entry and decodes it.
 //  3. apply.go makes a draft of the next state, and discards its changes if the command is refused.
-//  4. The command's apply method checks and edits the draft. It stands with the command's type in
-//     command_SUBJECT.go; begin with container_commands.go and service_commands.go.
-//  5. store.go publishes the new State (state.go) and notifies the readers, which query it (state.go).
+//  4. The command's apply method checks and edits the draft.
+//  5. store.go publishes the new State (state.go) and notifies the readers.
 //
-// The types that the state stores, and their queries, are in files without the prefix: dns.go has what
-// the commands in dns_commands.go change. A row of the table is a Container; a Row only refers to one.
+// Most other files come in pairs: SUBJECT.go has the types that the state stores and their queries, and
+// SUBJECT_commands.go the commands that change them. Begin with the pairs of the core:
+//
+//   - container: the table. A row of the table is a Container; a Row only refers to one. Relaunch is its command.
+//   - turn: whose turn it is to serve a request.
+//   - health: which rows get requests.
+//   - service: a spec and its revisions. scale_commands.go sets its number of containers.
 //
 // invariant.go checks what must hold in every state, and snapshot.go writes and reads a whole state.
 // Read level.go before you change a command or add a field, because two releases may share one log.

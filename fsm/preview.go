@@ -67,7 +67,7 @@ type Preview struct {
 	NameWasListed bool `json:"name_was_listed,omitempty" level:"19"`
 	// Rehearsal is set if it is one; see rehearsal.go.
 	Rehearsal bool `json:"rehearsal,omitempty" level:"19"`
-	// OpenedBackup is set if that rehearsal is one; see rehearsal.go.
+	// OpenedBackup is set if that rehearsal is one.
 	OpenedBackup bool `json:"opened_backup,omitempty" level:"20"`
 
 	Sleep PreviewSleep `json:"sleep,omitzero"`

@@ -6,7 +6,7 @@ import (
 )
 
 // State is one version of the replicated state. All slices are sorted by their
-// keys. It is immutable once published by a Store.
+// keys. It is immutable once published by a Store. Its queries return copies, so callers cannot modify it.
 type State struct {
 	// Level defines what the state and the log may contain (see NewestLevel). Absent means 1.
 	Level     int    `json:"level,omitempty" level:"2"`
@@ -117,9 +117,6 @@ type PublicAPI struct {
 	// Hosts, each HOST:PORT, replace the nodes' own addresses in new bundles.
 	Hosts []string `json:"hosts,omitempty"`
 }
-
-// The methods below read one immutable version of the state. They return copies, so callers cannot
-// modify it.
 
 func filter[T any](in []T, keep func(T) bool) []T {
 	var out []T

@@ -14,16 +14,15 @@
 // Read these files first:
 //
 //  1. term.go runs a term, and lists its loops. action.go proposes the actions of a plan.
-//  2. health_checker.go checks every container. Package agent/control/health classifies each result
-//     (classify.go), derives a state (policy.go) and looks up what follows (table.go). health_plan.go
-//     proposes that: a change of the rotation, or a restart.
-//  3. scale_plan.go decides how many replicas each service needs.
-//  4. container_plan.go places, replaces and drains rows to reach that number on the newest build.
-//     placement.go picks their nodes and ports.
-//  5. container_drain.go stops a draining row when every live node has released it, or at its deadline.
+//  2. health_checker.go checks every container, with package probe for checks over the network. Package health
+//     decides what a result means, and health_plan.go proposes that: a change of the rotation, or a restart.
+//  3. container_relaunch.go restarts a container that has failed, or moves it to another node.
+//  4. scale_plan.go decides how many containers each service needs.
+//  5. container_plan.go places, replaces and drains rows to reach that number on the newest build.
+//     placement.go picks their nodes and ports, and container_drain.go stops a row once it is drained.
 //  6. rollout_plan.go marks a revision as good, or rolls it back.
 //  7. node_reconciler.go and node_plan.go maintain the node list and the Raft configuration.
 //
-// Each other plan_*.go plans one feature; task_plan.go is a short example. pending*.go tell users what
-// the leader will do next, and what it is waiting for.
+// A file's name begins with its subject, as in package fsm. SUBJECT_plan.go has the plan of that subject;
+// task_plan.go is a short example. pending.go tells users what the leader will do next, and what it is waiting for.
 package control

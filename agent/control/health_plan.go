@@ -199,7 +199,7 @@ func (rp *repairPlanner) reportStuck(row fsm.Container, code fsm.CauseCode, reas
 	}
 }
 
-// This file explains why a new container has not passed its health check.
+// The functions below explain why a new container has not passed its health check.
 
 // A start deadline of minutes would hide a failing check for that long, so the failure becomes the
 // row's reason after slowStartAfter.
