@@ -17,8 +17,7 @@ type Decide struct {
 }
 
 func (ManualScale) Kind() Kind { return KindManualScale }
-
-func (Decide) Kind() Kind { return KindDecide }
+func (Decide) Kind() Kind      { return KindDecide }
 
 func (m ManualScale) author() string { return m.By }
 

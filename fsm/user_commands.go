@@ -16,12 +16,10 @@ type Revoke struct {
 	By   string `json:"by,omitempty"`
 }
 
-func (Grant) Kind() Kind { return KindGrant }
-
+func (Grant) Kind() Kind  { return KindGrant }
 func (Revoke) Kind() Kind { return KindRevoke }
 
-func (g Grant) author() string { return g.User.By }
-
+func (g Grant) author() string  { return g.User.By }
 func (r Revoke) author() string { return r.By }
 
 func (g Grant) apply(d *draft) (any, error) {

@@ -1,5 +1,18 @@
 package control
 
+// The model runs the real state machine and every plan of the leader against modelled nodes, in one
+// goroutine and in virtual time. docs/chaos.md says what it covers. Its parts are in model_*_test.go:
+//
+//	step, user                       the steps of a history
+//	leader                           the control loops
+//	node, storage, backup            what a node does
+//	check, data                      the promises, and for how long a fault excuses an outage
+//	rollback, settle                 more promises
+//	image, env, health               their steps and promises
+//	worker                           the same for services that never listen
+//	deployment, rollback_way_back    what each deployment ran, and whether a rollback returns to that
+//	generator, search                making, running and shrinking histories
+
 import (
 	"fmt"
 	"hash/fnv"
