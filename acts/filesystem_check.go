@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"orch/agent/lib/disk"
 )
 
 // networkFileSystems are the file systems that several hosts can mount at once, by their statfs(2)
@@ -28,12 +30,12 @@ var networkFileSystems = map[int64]string{
 // one already exists there. The write-ahead log needs memory that all readers share
 // (https://sqlite.org/wal.html), so access from two hosts would corrupt the database.
 func checkDataFileSystem(dir string, log *slog.Logger) error {
-	var st unix.Statfs_t
-	if err := unix.Statfs(dir, &st); err != nil {
+	fs, err := disk.Stat(dir)
+	if err != nil {
 		return fmt.Errorf("check the file system of %s: %w", dir, err)
 	}
-	_, err := os.Stat(filepath.Join(dir, "acts.db"))
-	return checkSQLiteFileSystem(dir, int64(st.Type)&0xffffffff, err == nil, log)
+	_, err = os.Stat(filepath.Join(dir, "acts.db"))
+	return checkSQLiteFileSystem(dir, int64(fs.Type), err == nil, log)
 }
 
 func checkSQLiteFileSystem(dir string, fsType int64, dbExists bool, log *slog.Logger) error {

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"orch/agent/lib/disk"
 )
 
 // The free space that a directory needs to store an upload.
@@ -110,15 +110,16 @@ func (s *Service) checkDataDirs() error {
 
 // checkFreeSpace returns an error if dir has no space for a photo of photoSize bytes.
 func checkFreeSpace(dir string, photoSize int64) error {
-	var x unix.Statfs_t
-	if err := unix.Statfs(dir, &x); err != nil {
+	fs, err := disk.Stat(dir)
+	if err != nil {
 		return fmt.Errorf("check free space in %s: %w", dir, err)
 	}
-	if free, required := x.Bavail*uint64(x.Bsize), uint64(photoSize)+minFreeBytes; free < required {
-		return fmt.Errorf("%s has only %d bytes left; at least %d are needed", dir, free, required)
+	if required := photoSize + minFreeBytes; fs.Available < required {
+		return fmt.Errorf("%s has only %d bytes left; at least %d are needed", dir, fs.Available, required)
 	}
-	if x.Files > 0 && x.Ffree < minFreeInodes { // file systems that allocate inodes on demand report 0
-		return fmt.Errorf("%s has only %d free inodes (see df -i); at least %d are needed", dir, x.Ffree, minFreeInodes)
+	if fs.TotalInodes > 0 && fs.FreeInodes < minFreeInodes { // file systems that allocate inodes on demand report 0
+		return fmt.Errorf("%s has only %d free inodes (see df -i); at least %d are needed",
+			dir, fs.FreeInodes, minFreeInodes)
 	}
 	return nil
 }

@@ -12,12 +12,12 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net/url"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"time"
 
+	"orch/agent/lib/disk"
 	"orch/agent/lib/objects"
 )
 
@@ -86,7 +86,7 @@ func openPhotos(ctx context.Context, location, databaseID string) (*photoStore, 
 	if u.Scheme == "file" {
 		p.dir = filepath.Join(u.Path, databaseID)
 		if p.blobs, err = objects.OpenDirectory(p.dir); err == nil {
-			err = syncPath(filepath.Dir(p.dir))
+			err = disk.SyncStrict(filepath.Dir(p.dir))
 		}
 	} else {
 		var bucket *objects.S3
@@ -120,20 +120,11 @@ func (p *photoStore) put(ctx context.Context, key, contentType string, body []by
 	}
 	path := filepath.Join(p.dir, filepath.FromSlash(key))
 	for _, x := range []string{path, filepath.Dir(path), p.dir} { // each may be a new entry in the next
-		if err := syncPath(x); err != nil {
+		if err := disk.SyncStrict(x); err != nil {
 			return errors.Join(fmt.Errorf("store photo: %w", err), p.blobs.Delete(context.WithoutCancel(ctx), key))
 		}
 	}
 	return nil
-}
-
-func syncPath(path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	return f.Sync()
 }
 
 // get returns a small photo as a byte slice, which it caches, and a larger one as a reader. It

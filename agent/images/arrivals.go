@@ -112,7 +112,7 @@ func (a *arrivals) end(records ...arrival) error {
 // sync writes the engine's images and tags to disk.
 func (a *arrivals) sync() error {
 	for _, dir := range a.docker.DataDirs() {
-		if err := disk.SyncFileSystem(dir); err != nil {
+		if err := disk.SyncFileSystemOrAll(dir); err != nil {
 			return fmt.Errorf("write the engine's images to disk: %w", err)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"orch/agent/lib/disk"
 	"orch/agent/storage/restic"
 )
 
@@ -23,8 +24,8 @@ var localFileSystems = []uint32{
 // machine's addresses. It looks up no host names.
 func isOnThisMachine(l restic.Location) bool {
 	if l.IsDirectory() {
-		var fs unix.Statfs_t
-		return unix.Statfs(l.Address, &fs) == nil && slices.Contains(localFileSystems, uint32(fs.Type))
+		fs, err := disk.Stat(l.Address)
+		return err == nil && slices.Contains(localFileSystems, fs.Type)
 	}
 
 	server, err := url.Parse(strings.TrimPrefix(l.Address, "s3:"))

@@ -9,6 +9,8 @@ import (
 	"syscall"
 
 	"github.com/prometheus/procfs"
+
+	"orch/agent/lib/disk"
 )
 
 // machineMeter measures the whole machine, and the file system of a directory.
@@ -25,16 +27,16 @@ func (m *machineMeter) measure() (used, capacity Usage, err error) {
 	}
 	stat, statErr := proc.Stat()
 	memory, memoryErr := proc.Meminfo()
-	var disk syscall.Statfs_t
-	if err := errors.Join(statErr, memoryErr, syscall.Statfs(m.dir, &disk)); err != nil {
+	fs, diskErr := disk.Stat(m.dir)
+	if err := errors.Join(statErr, memoryErr, diskErr); err != nil {
 		return used, capacity, err
 	}
 	if memory.MemTotalBytes == nil || memory.MemAvailableBytes == nil {
 		return used, capacity, errors.New("meminfo lacks MemTotal or MemAvailable")
 	}
 	// As in df's percentage, blocks that are reserved for root are not part of the capacity.
-	blocks, blockSize := disk.Blocks-disk.Bfree, float32(disk.Bsize)
-	capacity = Usage{float32(len(stat.CPU)), float32(*memory.MemTotalBytes), float32(blocks+disk.Bavail) * blockSize}
+	diskSize := float32(float64(fs.Used) + float64(fs.Available))
+	capacity = Usage{float32(len(stat.CPU)), float32(*memory.MemTotalBytes), diskSize}
 
 	c := stat.CPUTotal
 	busy, idle := c.User+c.Nice+c.System+c.IRQ+c.SoftIRQ+c.Steal, c.Idle+c.Iowait
@@ -43,7 +45,7 @@ func (m *machineMeter) measure() (used, capacity Usage, err error) {
 		used = Usage{
 			CPU:    capacity.CPU * float32(worked/(worked+rested)),
 			Memory: max(1, capacity.Memory-float32(available)), // zero would mean "not measured",
-			Disk:   float32(blocks) * blockSize,
+			Disk:   float32(fs.Used),
 		}
 	}
 	m.busy, m.idle = busy, idle

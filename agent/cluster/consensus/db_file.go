@@ -79,7 +79,7 @@ func createDB(dir string) error {
 }
 
 func syncDir(dir string) error {
-	if err := disk.SyncDirStrict(dir); err != nil {
+	if err := disk.SyncStrict(dir); err != nil {
 		return fmt.Errorf("sync %s: %w", dir, err)
 	}
 	return nil

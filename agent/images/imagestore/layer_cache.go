@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/docker/go-units"
-	"golang.org/x/sys/unix"
 
 	"orch/agent/lib/disk"
 )
@@ -97,11 +96,8 @@ func (c *layerCache) acquire(key string, size int64, expected []string) (entry *
 }
 
 func diskSpace(dir string) (free, total int64, err error) {
-	var fs unix.Statfs_t
-	if err := unix.Statfs(dir, &fs); err != nil {
-		return 0, 0, err
-	}
-	return int64(fs.Bavail) * int64(fs.Bsize), int64(fs.Blocks) * int64(fs.Bsize), nil
+	fs, err := disk.Stat(dir)
+	return fs.Available, fs.Total, err
 }
 
 // evictIdle removes the entries without users that have expired or failed.

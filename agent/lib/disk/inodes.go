@@ -19,14 +19,14 @@ type Inodes struct{ Free, Total int64 }
 
 // ReadInodes returns the inodes of a directory's file system, or zero if they cannot be read.
 func ReadInodes(dir string) Inodes {
-	var fs unix.Statfs_t
-	if unix.Statfs(dir, &fs) != nil {
+	fs, err := Stat(dir)
+	if err != nil {
 		return Inodes{}
 	}
-	if fs.Ffree > fs.Files || fs.Files > math.MaxInt64 { // placeholders of a network file system
+	if fs.FreeInodes > fs.TotalInodes || fs.TotalInodes > math.MaxInt64 { // placeholders of a network file system
 		return Inodes{}
 	}
-	return Inodes{Free: int64(fs.Ffree), Total: int64(fs.Files)}
+	return Inodes{Free: int64(fs.FreeInodes), Total: int64(fs.TotalInodes)}
 }
 
 // Low reports whether so few are free that an operator should act.

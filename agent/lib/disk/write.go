@@ -4,7 +4,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"syscall"
 )
 
 // WriteAtomically atomically replaces the file at path. When it returns nil, the new content is durable.
@@ -28,15 +27,5 @@ func WriteAtomically(path string, content []byte) error {
 		return errors.Join(err, os.Remove(f.Name()))
 	}
 
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	defer d.Close()
-
-	if err := d.Sync(); !errors.Is(err, syscall.EINVAL) { // some network file systems cannot sync a directory
-		return err
-	}
-
-	return nil
+	return SyncDir(dir)
 }

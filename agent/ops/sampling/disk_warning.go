@@ -63,13 +63,11 @@ type diskUsage struct {
 // readDiskUsage leaves out the blocks that are reserved for root, as df's percentage does.
 func readDiskUsage(dir string) (diskUsage, error) {
 	var file syscall.Stat_t
-	var stat syscall.Statfs_t
-	err := cmp.Or(syscall.Stat(dir, &file), syscall.Statfs(dir, &stat))
-	size := int64(stat.Bsize)
-	return diskUsage{
-		device: uint64(file.Dev), used: int64(stat.Blocks-stat.Bfree) * size, free: int64(stat.Bavail) * size,
-		inodes: disk.ReadInodes(dir),
-	}, err
+	if err := syscall.Stat(dir, &file); err != nil {
+		return diskUsage{}, err
+	}
+	fs, err := disk.Stat(dir)
+	return diskUsage{device: uint64(file.Dev), used: fs.Used, free: fs.Available, inodes: disk.ReadInodes(dir)}, err
 }
 
 // Run checks until ctx is done. It does not wait for a check, which a shared directory may block for good.

@@ -128,16 +128,17 @@ func (s *Store) Put(digest string, r io.Reader) error {
 		return err
 	}
 
-	return disk.SyncDirStrict(s.cfg.Dir)
+	return disk.SyncStrict(s.cfg.Dir)
 }
 
 func checkFreeSpace(dir string, needed int64) error {
-	var stat syscall.Statfs_t
-	if err := syscall.Statfs(dir, &stat); err != nil {
+	fs, err := disk.Stat(dir)
+	if err != nil {
 		return err
 	}
-	if free := int64(stat.Bavail) * int64(stat.Bsize); free < needed {
-		return fmt.Errorf("%w: %s has %d MiB free, and needs %d MiB: free some space", syscall.ENOSPC, dir, free>>20, needed>>20)
+	if fs.Available < needed {
+		return fmt.Errorf("%w: %s has %d MiB free, and needs %d MiB: free some space",
+			syscall.ENOSPC, dir, fs.Available>>20, needed>>20)
 	}
 	return disk.CheckInodes(dir)
 }

@@ -224,7 +224,7 @@ func (d *Docker) adoptVolume(ctx context.Context, c container.InspectResponse, m
 			if err := renameBelow(staged, parent, subpath); err != nil {
 				return err
 			}
-			return disk.SyncFileSystem(filepath.Dir(sibling))
+			return disk.SyncFileSystemOrAll(filepath.Dir(sibling))
 		})
 	}
 
@@ -293,7 +293,7 @@ func (d *Docker) copyVolume(ctx context.Context, image imageConfig, volume, stag
 	if err != nil {
 		return fmt.Errorf("copy: %w", err)
 	}
-	return disk.SyncFileSystem(filepath.Dir(staged))
+	return disk.SyncFileSystemOrAll(filepath.Dir(staged))
 }
 
 // releaseAdopted removes the copied anonymous volumes of a removed container, and the records of

@@ -208,7 +208,7 @@ func (r Repository) syncChanges(in invocation) error {
 	if !r.Location.IsDirectory() || slices.Contains(in.args, "--no-lock") {
 		return nil
 	}
-	err := disk.SyncFileSystem(r.Location.Address)
+	err := disk.SyncFileSystemOrAll(r.Location.Address)
 	if err == nil || in.args[0] == "restore" { // a failing disk must not prevent a restore that has worked
 		return nil
 	}

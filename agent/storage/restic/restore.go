@@ -61,15 +61,14 @@ func (r Repository) Restore(ctx context.Context, s Snapshot, dir string, minFree
 	if err := unix.Rename(filepath.Join(path, targetDir, s.Key), dir); err != nil {
 		return fmt.Errorf("move the restored directory to %s: %w", dir, err)
 	}
-	return os.NewSyscallError("syncfs", syncfs(int(scratch.Fd())))
+	return disk.SyncFileSystemFD(int(scratch.Fd()))
 }
 
 func watchFreeSpace(dir *os.File, minFree int64, done <-chan struct{}) error {
 	tick := time.NewTicker(spaceInterval)
 	defer tick.Stop()
 	for {
-		var stat unix.Statfs_t
-		if unix.Fstatfs(int(dir.Fd()), &stat) == nil && int64(stat.Bavail)*int64(stat.Bsize) < minFree {
+		if fs, err := disk.StatFD(int(dir.Fd())); err == nil && fs.Available < minFree {
 			return fmt.Errorf("not enough free space: the restore would leave less than %d MiB on the disk", minFree>>20)
 		}
 		if err := disk.CheckInodes(dir.Name()); err != nil {

@@ -11,4 +11,3 @@ const receiveFlags = 0
 
 func killWithParent() *syscall.SysProcAttr { return nil }
 func peerUID(int) (int, error)             { return -1, errors.ErrUnsupported }
-func syncfs(int) error                     { return errors.ErrUnsupported }

@@ -17,5 +17,3 @@ func peerUID(socket int) (int, error) {
 	}
 	return int(peer.Uid), nil
 }
-
-func syncfs(fd int) error { return unix.Syncfs(fd) }

@@ -7,6 +7,8 @@ import (
 
 	"github.com/docker/go-units"
 	"golang.org/x/sys/unix"
+
+	"orch/agent/lib/disk"
 )
 
 const (
@@ -43,23 +45,23 @@ func (g *spaceGuard) reserveEntry() error { return g.reserve(2*pageSize, 1) }
 
 // check returns what could still be used after these bytes and inodes.
 func (g *spaceGuard) check(bytes, inodes int64) (spareBytes, spareInodes int64, err error) {
-	var fs unix.Statfs_t
-	if err := unix.Fstatfs(g.dir, &fs); err != nil {
+	fs, err := disk.StatFD(g.dir)
+	if err != nil {
 		return 0, 0, os.NewSyscallError("statfs", err)
 	}
 
-	free := int64(fs.Bavail) * int64(fs.Bsize)
+	free := fs.Available
 	usable := free - min(max(g.minFree, 0), free) - spaceMargin
 	if bytes > usable {
 		return 0, 0, fmt.Errorf("%w: %s more are needed, %s are free and %s must stay free; free some space on that disk",
 			ErrNoSpace, units.BytesSize(float64(bytes)), units.BytesSize(float64(free)), units.BytesSize(float64(g.minFree)))
 	}
-	if fs.Files == 0 { // inodes are allocated on demand, as on btrfs
+	if fs.TotalInodes == 0 { // inodes are allocated on demand, as on btrfs
 		return usable - bytes, 2 * measureEveryInodes, nil
 	}
 
-	kept := int64(min(fs.Files/20+1, maxSpareInodes))
-	freeInodes := int64(min(fs.Ffree, 1<<62))
+	kept := int64(min(fs.TotalInodes/20+1, maxSpareInodes))
+	freeInodes := int64(min(fs.FreeInodes, 1<<62))
 	if inodes > 0 && inodes > freeInodes-kept {
 		return 0, 0, fmt.Errorf("%w: %d more inodes are needed, %d are free and %d must stay free; delete files on that disk",
 			ErrNoSpace, inodes, freeInodes, kept)

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
+
+	"orch/agent/lib/disk"
 )
 
 // targetFile is a regular file of the copy that waits for its content.
@@ -306,7 +308,7 @@ func (c *changedInodes) add(fd int) {
 
 func (c *changedInodes) sync(root int) error {
 	if c.syncAll {
-		return os.NewSyscallError("syncfs", unix.Syncfs(root))
+		return disk.SyncFileSystemFD(root)
 	}
 	for _, fd := range c.fds {
 		if err := unix.Fsync(fd); err != nil {

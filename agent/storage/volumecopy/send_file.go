@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"orch/agent/lib/disk"
 )
 
 // settleTime is how old a file's last change must be before its stamp is trusted. A second change
@@ -87,11 +89,11 @@ func (s *sender) hasSettled(st *unix.Stat_t) bool {
 // Only a write to a clean page does, so the dirty pages are written out. File systems other than
 // these, tmpfs for one, give no such promise, and their files are compared in every round.
 func protectMappedPages(fd int) bool {
-	var fs unix.Statfs_t
-	if unix.Fstatfs(fd, &fs) != nil {
+	fs, err := disk.StatFD(fd)
+	if err != nil {
 		return false
 	}
-	switch uint32(fs.Type) {
+	switch fs.Type {
 	case unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC:
 		return unix.SyncFileRange(fd, 0, 0, unix.SYNC_FILE_RANGE_WRITE_AND_WAIT) == nil
 	}

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"orch/agent/lib/disk"
 )
 
 // maxTrailerBytes limits what may follow the end marker. tar pads an archive to whole records.
@@ -91,7 +93,7 @@ func (im *importer) run(r io.Reader, root int) error {
 		return err
 	}
 
-	return os.NewSyscallError("syncfs", unix.Syncfs(root))
+	return disk.SyncFileSystemFD(root)
 }
 
 func decompress(r io.Reader) (io.Reader, error) {

@@ -76,23 +76,24 @@ const (
 
 // Reserve is the space that a copy has to leave free: a twentieth of the disk, within bounds.
 func (s Store) Reserve() int64 {
-	var stat unix.Statfs_t
-	if unix.Statfs(s.Dir, &stat) != nil {
+	fs, err := disk.Stat(s.Dir)
+	if err != nil {
 		return maxReserve
 	}
-	return min(max(int64(stat.Blocks)*int64(stat.Bsize)/20, minReserve), maxReserve)
+	return min(max(fs.Total/20, minReserve), maxReserve)
 }
 
 // Room is the space that copies may take: what is free beyond Reserve, and none without inodes.
 func (s Store) Room() (int64, error) {
-	var stat unix.Statfs_t
-	if err := cmp.Or(os.MkdirAll(s.Dir, 0o700), unix.Statfs(s.Dir, &stat)); err != nil { // a new node may lack it
+	createErr := os.MkdirAll(s.Dir, 0o700) // a new node may lack it
+	fs, statErr := disk.Stat(s.Dir)
+	if err := cmp.Or(createErr, statErr); err != nil {
 		return 0, fmt.Errorf("measure the free space of %s: %w", s.Dir, err)
 	}
 	if disk.CheckInodes(s.Dir) != nil {
 		return 0, nil
 	}
-	return max(0, int64(stat.Bavail)*int64(stat.Bsize)-s.Reserve()), nil
+	return max(0, fs.Available-s.Reserve()), nil
 }
 
 // Prepare returns nil if a container of that spec and number may mount its volumes on this node.

@@ -2,8 +2,9 @@ package testutil
 
 import (
 	"os"
-	"syscall"
 	"testing"
+
+	"orch/agent/lib/disk"
 )
 
 // memoryDir is the in-memory file system of Linux.
@@ -18,8 +19,7 @@ const minFreeBytes = 1 << 30
 func TempDir(t testing.TB) string {
 	t.Helper()
 	parent := ""
-	var x syscall.Statfs_t
-	if syscall.Statfs(memoryDir, &x) == nil && x.Bavail*uint64(x.Bsize) > minFreeBytes {
+	if fs, err := disk.Stat(memoryDir); err == nil && fs.Available > minFreeBytes {
 		parent = memoryDir
 	}
 	dir, err := os.MkdirTemp(parent, "orch") // short, because socket paths are limited in length

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"orch/agent/lib/disk"
 )
 
@@ -17,15 +15,14 @@ import (
 const maxDiskReserve = 2 << 30
 
 func diskSpace(dir string) (free, total int64) {
-	var stat unix.Statfs_t
-	if unix.Statfs(dir, &stat) != nil {
+	fs, err := disk.Stat(dir)
+	if err != nil {
 		return 1 << 60, 0 // the write reports what is wrong
 	}
-	total = int64(stat.Blocks) * int64(stat.Bsize)
 	if disk.CheckInodes(dir) != nil {
-		return 0, total // containers need the last inodes to start
+		return 0, fs.Total // containers need the last inodes to start
 	}
-	return int64(stat.Bavail) * int64(stat.Bsize), total
+	return fs.Available, fs.Total
 }
 
 // sizeOnDisk rounds up to whole blocks, so that the size limit also limits the number of files.

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"time"
 
+	"orch/agent/lib/disk"
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/cli/await"
-	"orch/cmd/orchctl/cli/durable"
 )
 
 const (
@@ -105,7 +105,7 @@ func (m *Move) Stop(ctx context.Context) error {
 			cli.Fprintf(m.config.Out, "  warning: Docker killed %s, which did not stop within its stop_grace_period\n", c.Name)
 		}
 		// Docker renames the file with the policy into place, which a power cut could undo.
-		err = errors.Join(err, durable.SyncDir(filepath.Join(m.containersDir, c.ID)))
+		err = errors.Join(err, disk.SyncDirIfReadable(filepath.Join(m.containersDir, c.ID)))
 	}
 
 	return err

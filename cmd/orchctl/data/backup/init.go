@@ -12,9 +12,9 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"orch/agent/api"
+	"orch/agent/lib/disk"
 	"orch/agent/storage/restic"
 	"orch/cmd/orchctl/cli"
-	"orch/cmd/orchctl/cli/durable"
 )
 
 // maxCredentialsFile limits --credentials-file, in bytes.
@@ -235,7 +235,7 @@ func (a Commands) initBackups(ctx context.Context, c *api.Client, request api.Ba
 		_, err = io.WriteString(a.Stdout, text.String())
 	}
 	if err == nil {
-		err = durable.SyncOutput(a.Stdout)
+		err = disk.SyncOutput(a.Stdout)
 	}
 	if err != nil {
 		return err

@@ -17,8 +17,8 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/cluster/snapshot"
+	"orch/agent/lib/disk"
 	"orch/cmd/orchctl/cli"
-	"orch/cmd/orchctl/cli/durable"
 	"orch/fsm"
 )
 
@@ -89,7 +89,7 @@ func writeNewFile(path string, content []byte) (err error) {
 		return err
 	}
 
-	return durable.SyncDir(filepath.Dir(path))
+	return disk.SyncDirIfReadable(filepath.Dir(path))
 }
 
 func readArchive(path string) (snapshot.Meta, *fsm.State, error) {

@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/agent/lib/disk"
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/cli/await"
-	"orch/cmd/orchctl/cli/durable"
 	"orch/cmd/orchctl/cli/selection"
 )
 
@@ -52,7 +52,7 @@ attributes. Stop its services first. The export fails if one starts meanwhile. -
 			out := &countingWriter{w: a.Stdout}
 			err = c.ExportVolume(cmd.Context(), name, node, live, out)
 			if err == nil {
-				err = durable.SyncOutput(a.Stdout)
+				err = disk.SyncOutput(a.Stdout)
 			}
 			if err != nil && out.written > 0 {
 				return fmt.Errorf("the archive is incomplete, do not use it: %w", err)

@@ -13,9 +13,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/agent/lib/disk"
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/cli/await"
-	"orch/cmd/orchctl/cli/durable"
 	"orch/cmd/orchctl/cli/selection"
 	"orch/cmd/orchctl/data/backup"
 	"orch/fsm"
@@ -346,7 +346,7 @@ func (a invocation) writeDump(ctx context.Context, c *api.Client, name, from str
 	out := &countingWriter{w: a.Stdout}
 	err = c.DownloadDump(ctx, name, cmp.Or(source.Backup, api.FromStandby), out)
 	if err == nil {
-		err = durable.SyncOutput(a.Stdout)
+		err = disk.SyncOutput(a.Stdout)
 	}
 	if err != nil && out.written > 0 {
 		return fmt.Errorf("the dump is incomplete, do not use it: %w", err)

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"orch/cmd/orchctl/cli/durable"
+	"orch/agent/lib/disk"
 )
 
 // unpacker writes each top-level entry under a temporary name, until the archive is complete.
@@ -162,7 +162,7 @@ func (u *unpacker) finish(names []string) error {
 		}
 	}
 
-	if err := durable.SyncFileSystem(u.root.Name()); err != nil {
+	if err := disk.SyncFileSystem(u.root.Name()); err != nil {
 		return err
 	}
 
@@ -172,5 +172,5 @@ func (u *unpacker) finish(names []string) error {
 		}
 	}
 
-	return durable.SyncDir(u.root.Name())
+	return disk.SyncDirIfReadable(u.root.Name())
 }
