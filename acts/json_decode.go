@@ -8,18 +8,17 @@ import (
 	"strings"
 
 	"github.com/go-json-experiment/json/jsontext"
+
+	"orch/agent/lib/textfile"
 )
 
 // Bodies are parsed in place, token by token. Ignored fields cost no memory, and the other values
 // are slices of the body until they are unquoted. The want parameters describe the expected input
 // for error messages.
 
-// byteOrderMark is written at the start of a file by some editors. It has no meaning in UTF-8.
-var byteOrderMark = []byte("\ufeff")
-
 // parseSingleElement parses a body that is an array of exactly one value.
 func parseSingleElement(body []byte, want string) (jsontext.Value, error) {
-	body = bytes.TrimPrefix(body, byteOrderMark)
+	body = textfile.TrimBOM(body)
 	d, err := openJSON(body, '[', want)
 	if err != nil {
 		return nil, err
@@ -47,7 +46,7 @@ const (
 
 // parseObject parses a body that is an object, and returns the values of the known fields.
 func parseObject(body []byte, want string, unknown unknownFields, known ...string) (map[string]jsontext.Value, error) {
-	body = bytes.TrimPrefix(body, byteOrderMark)
+	body = textfile.TrimBOM(body)
 	d, err := openJSON(body, '{', want)
 	if err != nil {
 		return nil, err

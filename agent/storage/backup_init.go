@@ -20,6 +20,7 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/cluster/pki"
+	"orch/agent/lib/textfile"
 	"orch/agent/storage/restic"
 	"orch/fsm"
 )
@@ -178,7 +179,7 @@ func (s *backupService) requestedRepository(request api.BackupInitRequest, seale
 
 	if request.Password != "" {
 		// restic ignores the byte order mark of a password file, which earlier releases kept.
-		return r, slices.Compact([]string{strings.TrimPrefix(request.Password, "\ufeff"), request.Password}), nil
+		return r, slices.Compact([]string{textfile.TrimBOM(request.Password), request.Password}), nil
 	}
 
 	// It is derived, so that it cannot be lost between creating the repository and committing it.

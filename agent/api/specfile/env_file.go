@@ -11,6 +11,8 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/dotenv"
 	"go.yaml.in/yaml/v3"
+
+	"orch/agent/lib/textfile"
 )
 
 // readEnvFiles adds the variables from env_file to env. Values in the document take precedence,
@@ -38,6 +40,7 @@ func (c *documentChecker) readEnvFiles(root *yaml.Node) {
 		}
 
 		content, _, fault := ReadInclude(c.file, n.Value)
+		content = textfile.Decode(content)
 		if fault == "" {
 			fault = c.total.AddEnvFile(content)
 		}

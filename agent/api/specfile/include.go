@@ -1,7 +1,6 @@
 package specfile
 
 import (
-	"bytes"
 	"fmt"
 	"io"
 	"os"
@@ -13,6 +12,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"orch/agent/lib/textfile"
 	"orch/fsm/appspec"
 )
 
@@ -29,13 +29,14 @@ func (c *documentChecker) resolveIncludes(root *yaml.Node) {
 	}
 	if page := mappingValue(root, "page"); page != nil && page.Kind == yaml.ScalarNode && page.ShortTag() == "!!str" && !strings.Contains(page.Value, "<") {
 		b, _, fault := c.readInclude(page.Value)
+		b = textfile.Decode(b)
 		if fault == "" && !utf8.Valid(b) {
 			fault = "the file is not valid UTF-8: save it as UTF-8"
 		}
 		if fault != "" {
 			c.rejectValue(page, "page", displayValue(page), "HTML or the path of a file relative to this one; "+fault)
 		} else {
-			page.Value = string(bytes.TrimPrefix(b, []byte("\ufeff")))
+			page.Value = string(b)
 		}
 	}
 	c.readEnvFiles(root)

@@ -72,12 +72,14 @@ func TestEnvFiles(t *testing.T) {
 		"open.env":  "X=1\nPASSWORD=\"hunter2\n",
 		"blank.env": "MY KEY=hunter2\n",
 		"dollar":    "PASSWORD=hun$ter2\n", "bare": "PASSWORD\n", "default": "A=${TAG:-latest}\n", "utf16": "\xff\xfeA\x00=\x001\x00",
+		"latin1":   "A=caf\xe9\n",
 		"doubling": "A=hunter2\n" + strings.Repeat("A=$A$A\n", 60),
 	})
 	for typed, want := range map[string]map[string]string{
 		"env_file: app.env": {"A": "1", "B": "two words", "C": "$x", "D": "12", "E": "", "F": "a=b#c", "G": "one\ntwo"},
 		"env_file: [app.env, ./other.env]\nenv: {B: mine}\nsecret_env: {C: mine}": {"A": "9", "B": "mine", "D": "12", "E": "", "F": "a=b#c", "G": "one\ntwo", "H": "8"},
 		"env:\nenv_file:\n- default": {"A": "latest"},
+		"env_file: utf16":            {"A": "1"},
 	} {
 		specs, err := Parse(f, []byte("name: web\nimage: x\n"+typed+"\n"))
 		if err != nil || !maps.Equal(specs[0].Env, want) {
@@ -86,7 +88,7 @@ func TestEnvFiles(t *testing.T) {
 	}
 	for name, want := range map[string]string{
 		"none.env": "does not exist", "open.env": "unterminated quoted value", "blank.env": "line 1: ", "dollar": "variable ter2 has no value", "bare": "variable PASSWORD has no value",
-		"utf16": "UTF-8", "": "the file name is empty", "doubling": "cannot expand variable A: ",
+		"latin1": "UTF-8", "": "the file name is empty", "doubling": "cannot expand variable A: ",
 	} {
 		_, err := Parse(f, []byte("name: web\nimage: x\nenv_file: \""+name+"\"\n"))
 		if err == nil || !strings.Contains(err.Error(), want) || !strings.HasPrefix(err.Error(), f+":3: env_file: ") || strings.Contains(err.Error(), "hunter2") {

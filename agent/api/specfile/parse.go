@@ -14,9 +14,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
 
+	"orch/agent/lib/textfile"
 	"orch/fsm/appspec"
 )
 
@@ -73,6 +72,8 @@ func Parse(file string, content []byte) ([]appspec.Spec, error) {
 		return nil, Error{{file, 0, fmt.Sprintf("the file is %d bytes long, and the limit is %d: split it", len(content), MaxSize)}}
 	}
 
+	content = textfile.Decode(content)
+
 	var specs []appspec.Spec
 	var faults Error
 	var total Size
@@ -84,7 +85,7 @@ func Parse(file string, content []byte) ([]appspec.Spec, error) {
 			break
 		}
 		if err != nil { // the parser cannot continue after a syntax error
-			if line, text := FindTextFault(asUTF8(content), nil, err); line > 0 {
+			if line, text := FindTextFault(content, nil, err); line > 0 {
 				return nil, Error{{file, line, text}}
 			}
 			return nil, append(faults, syntaxFault(file, err))
@@ -172,15 +173,6 @@ func parseDocument(file string, root *yaml.Node, total *Size) (spec appspec.Spec
 
 	slices.SortStableFunc(c.faults, func(a, b Fault) int { return cmp.Compare(a.Line, b.Line) })
 	return spec, c.faults
-}
-
-// asUTF8 decodes content if it is in UTF-16, which YAML also accepts, and drops a byte order mark.
-func asUTF8(content []byte) []byte {
-	decoded, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), content)
-	if err != nil {
-		return content
-	}
-	return decoded
 }
 
 var yamlLine = regexp.MustCompile(`^(?:yaml: )?line (\d+): ((?s).*)$`)

@@ -6,14 +6,14 @@ import (
 	"crypto"
 	"crypto/x509"
 	"encoding/asn1"
-	"encoding/binary"
 	"encoding/pem"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
-	"unicode/utf16"
+
+	"orch/agent/lib/textfile"
 )
 
 // Pair is a certificate chain for a public port, with its private key.
@@ -55,7 +55,7 @@ type parsedFiles struct {
 
 // addFile adds the contents of one file.
 func (f *parsedFiles) addFile(b []byte) error {
-	text := normalizeText(b)
+	text := normalizePEM(textfile.Decode(b))
 	if !bytes.Contains(text, []byte("-----BEGIN ")) {
 		return f.addDER(b)
 	}
@@ -74,20 +74,10 @@ func (f *parsedFiles) addFile(b []byte) error {
 	}
 }
 
-// normalizeText converts text to UTF-8 with Unix line endings and no byte order mark.
-func normalizeText(b []byte) []byte {
-	for _, order := range []binary.ByteOrder{binary.LittleEndian, binary.BigEndian} {
-		if len(b) > 1 && order.Uint16(b) == 0xfeff {
-			units := make([]uint16, len(b)/2)
-			for i := range units {
-				units[i] = order.Uint16(b[2*i:])
-			}
-			b = []byte(string(utf16.Decode(units)))
-			break
-		}
-	}
-	text := string(bytes.TrimPrefix(b, []byte("\xef\xbb\xbf")))
-	text = strings.NewReplacer("\r\n", "\n", "\r", "\n", `\n`, "\n", `"`, "").Replace(text) // also accepts a quoted environment value
+// normalizePEM removes what copying adds to PEM: other line endings, indentation, and the quotes and escapes of an
+// environment variable.
+func normalizePEM(b []byte) []byte {
+	text := strings.NewReplacer("\r\n", "\n", "\r", "\n", `\n`, "\n", `"`, "").Replace(string(b))
 	lines := strings.Split(text, "\n")
 	for i := range lines {
 		lines[i] = strings.TrimSpace(lines[i])

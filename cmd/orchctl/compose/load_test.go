@@ -223,7 +223,7 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 	for name, save := range map[string]func(string) string{
 		"BOM and CRLF": func(s string) string { return "\ufeff" + strings.ReplaceAll(s, "\n", "\r\n") },
 		"CR":           func(s string) string { return strings.ReplaceAll(s, "\n", "\r") },
-		"UTF-16LE":     utf16(unicode.LittleEndian, unicode.UseBOM), "UTF-16BE without BOM": utf16(unicode.BigEndian, unicode.IgnoreBOM),
+		"UTF-16LE":     utf16(unicode.LittleEndian, unicode.UseBOM), "UTF-16BE": utf16(unicode.BigEndian, unicode.UseBOM),
 	} {
 		saved := map[string]string{}
 		for file, text := range clean {

@@ -16,6 +16,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"orch/agent/api/specfile"
+	"orch/agent/lib/textfile"
 )
 
 const (
@@ -336,6 +337,12 @@ func readTextFile(name string) ([]byte, error) {
 		return nil, fmt.Errorf("file %s is longer than %d bytes", name, specfile.MaxSize)
 	}
 	return os.ReadFile(name)
+}
+
+// normalizeText returns a text file in UTF-8 with LF as line ending, by which faults count their lines.
+func normalizeText(content []byte) []byte {
+	text := bytes.ReplaceAll(textfile.Decode(content), []byte("\r\n"), []byte("\n"))
+	return bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))
 }
 
 func joinPath(dir, name string) string {

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"orch/agent/lib/textfile"
 )
 
 const (
@@ -54,7 +56,7 @@ func readTrace(argument string) (trace, error) {
 
 // parseCounts reads one whole number for each second, with any white space between them.
 func parseCounts(text string) (counts []int, err error) {
-	for i, line := range strings.Split(strings.TrimPrefix(text, "\ufeff"), "\n") {
+	for i, line := range strings.Split(textfile.TrimBOM(text), "\n") {
 		for field := range strings.FieldsSeq(line) {
 			count, err := strconv.ParseUint(field, 10, 31)
 			if err != nil {

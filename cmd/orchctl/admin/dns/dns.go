@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/agent/lib/textfile"
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/cli/await"
 )
@@ -55,7 +56,7 @@ A node's records are removed while it is down or drained, and restored when it s
 				return fmt.Errorf("--token-file: %w", cmp.Or(errors.Unwrap(err), err))
 			}
 
-			login.Token = strings.TrimPrefix(token, "\ufeff")
+			login.Token = textfile.TrimBOM(token)
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
 				if err := c.DNSLogin(ctx, login); err != nil {
 					return err

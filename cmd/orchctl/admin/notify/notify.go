@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/agent/lib/textfile"
 	"orch/cmd/orchctl/cli"
 	"orch/fsm"
 )
@@ -88,7 +89,7 @@ func (a Commands) readNotifyURL(args []string, file string, stdin io.Reader) (st
 	if !utf8.ValidString(address) {
 		return "", errors.New("the URL is not UTF-8 text: save the file as UTF-8")
 	}
-	if address = strings.TrimSpace(strings.TrimPrefix(address, "\ufeff")); address == "" {
+	if address = strings.TrimSpace(textfile.TrimBOM(address)); address == "" {
 		return "", errors.New("the URL is empty: pass it as an argument, on stdin or with --url-file")
 	}
 	return address, nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"orch/agent/lib/textfile"
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/compose"
 )
@@ -65,7 +66,7 @@ func readValue(cmd *cobra.Command, stderr io.Writer, name string) (value string,
 	} else {
 		var content []byte
 		content, err = readEnvInput(cmd, "-")
-		value = strings.TrimSuffix(strings.TrimSuffix(strings.TrimPrefix(string(content), "\uFEFF"), "\n"), "\r")
+		value = strings.TrimSuffix(strings.TrimSuffix(textfile.TrimBOM(string(content)), "\n"), "\r")
 	}
 	if err == nil && value == "" { // a pipe from a command that has failed must not erase a password
 		err = errors.New("got no value from the prompt or stdin; to set an empty one, write KEY=")

@@ -13,6 +13,7 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/lib/disk"
+	"orch/agent/lib/textfile"
 	"orch/agent/storage/restic"
 	"orch/cmd/orchctl/cli"
 )
@@ -146,7 +147,7 @@ func (a Commands) readBackupSecrets(
 	case credentialsFile != "":
 		text, err := cli.ReadSecret(credentialsFile, stdin, maxCredentialsFile)
 		if err == nil {
-			lookup, err = parseS3Credentials(string(text))
+			lookup, err = parseS3Credentials(string(textfile.Decode(text)))
 		}
 		if err != nil {
 			return fmt.Errorf("--credentials-file: %w", err)
@@ -172,8 +173,10 @@ func readSSHFiles(request *api.BackupInitRequest, stdin io.Reader, keyFile, host
 	if err := errors.Join(keyErr, hostsErr); err != nil {
 		return err
 	}
-	clean := strings.NewReplacer("\r", "", "\ufeff", "") // ssh accepts neither
-	request.SSHKey, request.KnownHosts = strings.TrimSpace(clean.Replace(string(key))), clean.Replace(string(hosts))
+	clean := func(file []byte) string { // ssh does not accept CRLF
+		return strings.ReplaceAll(string(textfile.Decode(file)), "\r", "")
+	}
+	request.SSHKey, request.KnownHosts = strings.TrimSpace(clean(key)), clean(hosts)
 	if _, err := ssh.ParseRawPrivateKey([]byte(request.SSHKey)); err != nil {
 		return fmt.Errorf("--ssh-key %s: expected a private key without a passphrase: %w", keyFile, err)
 	}
