@@ -9,11 +9,10 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"strconv"
 	"strings"
 	"time"
-	"unicode/utf16"
-	"unicode/utf8"
+
+	"github.com/go-json-experiment/json/jsontext"
 )
 
 // userDirectory looks up users, either in the local database or in a separate users service.
@@ -54,7 +53,7 @@ const (
 	// usersTimeout limits one request to the users service, including reading the list, whatever
 	// its length.
 	usersTimeout = 3 * time.Second
-	// usersBufferSize is how many bytes of the user list are held in memory.
+	// usersBufferSize is how many bytes of the user list are read at once.
 	usersBufferSize = 32 << 10
 	// usersDrainLimit is how many bytes are read after the name is found, so that the connection
 	// can be reused.
@@ -151,135 +150,71 @@ func (u *remoteUsers) userExists(ctx context.Context, name, origin string) (know
 	return false, fmt.Errorf("%w: status %d", errInvalidUserList, resp.StatusCode)
 }
 
-// listContains reports whether a JSON array of strings contains name. It needs only the reader's
-// buffer, however long the array or its elements are.
+// listContains reports whether a JSON array of strings contains name. It holds no string in memory that is too long
+// to be name, however long the array or its elements are.
 func listContains(r *bufio.Reader, name string) (bool, error) {
-	c, err := nextNonSpace(r)
-	if err == nil && c != '[' {
-		err = errInvalidUserList
+	limit := int64(usersBufferSize + len(`\u0000`)*len(name))
+	window := &io.LimitedReader{R: r, N: limit} // the decoder reads a token whole
+	d := jsontext.NewDecoder(window, jsontext.AllowInvalidUTF8(true))
+	if t, err := d.ReadToken(); err != nil || t.Kind() != '[' {
+		return false, userListError(err)
 	}
 
-	for first := true; err == nil; first = false {
-		if c, err = nextNonSpace(r); err != nil {
-			return false, err
+	var element []byte
+	for window.N = limit; d.PeekKind() == '"'; window.N = limit {
+		value, err := d.ReadValue()
+		if window.N == 0 && errors.Is(err, io.ErrUnexpectedEOF) {
+			if err := skipLongString(d, r, window); err != nil {
+				return false, userListError(err)
+			}
+			continue
 		}
-		if first && c == ']' {
-			return false, nil
-		}
-		if c != '"' {
-			return false, errInvalidUserList
+		if err != nil {
+			return false, userListError(err)
 		}
 
-		if same, err := readStringEquals(r, name); err != nil || same {
-			return same, err
-		}
-		if c, err = nextNonSpace(r); err == nil && c == ']' {
-			return false, nil
-		}
-		if err == nil && c != ',' {
-			err = errInvalidUserList
+		element, _ = jsontext.AppendUnquote(element[:0], value) // the only possible error is invalid UTF-8
+		if string(element) == name {
+			return true, nil
 		}
 	}
 
-	return false, err
+	if t, err := d.ReadToken(); err != nil || t.Kind() != ']' {
+		return false, userListError(err)
+	}
+	return false, nil
 }
 
-// nextNonSpace returns the next byte that is not JSON whitespace.
-func nextNonSpace(r *bufio.Reader) (byte, error) {
+// skipLongString discards the rest of the string at which d has stopped, and lets d continue after it. A name can be
+// as long as a request, and must not hide the names that follow it.
+func skipLongString(d *jsontext.Decoder, r *bufio.Reader, window io.Reader) error {
+	start := d.UnreadBuffer()
+	escaped := (len(start)-len(bytes.TrimRight(start, `\`)))%2 == 1
 	for {
 		c, err := r.ReadByte()
-		if err != nil || !isJSONSpace(c) {
-			return c, wrapEOF(err)
+		if err != nil {
+			return err
 		}
+		if c == '"' && !escaped {
+			break
+		}
+		escaped = c == '\\' && !escaped
 	}
+
+	d.Reset(io.MultiReader(strings.NewReader(`[""`), window), jsontext.AllowInvalidUTF8(true))
+	_, openErr := d.ReadToken()
+	_, stringErr := d.ReadToken()
+	return errors.Join(openErr, stringErr)
 }
 
-func isJSONSpace(c byte) bool { return c == ' ' || c == '\t' || c == '\r' || c == '\n' }
-
-// wrapEOF reports a truncated response as errInvalidUserList.
-func wrapEOF(err error) error {
-	if errors.Is(err, io.EOF) {
+// userListError describes an error of the decoder, or a token that does not belong in the list if err is nil.
+func userListError(err error) error {
+	_, isSyntax := errors.AsType[*jsontext.SyntacticError](err)
+	switch {
+	case errors.Is(err, io.EOF), isSyntax && errors.Is(err, io.ErrUnexpectedEOF):
 		return fmt.Errorf("%w: unexpected end of JSON", errInvalidUserList)
+	case err == nil, isSyntax:
+		return errInvalidUserList
 	}
 	return err
-}
-
-// readStringEquals reads the rest of a JSON string and reports whether it equals name.
-func readStringEquals(r *bufio.Reader, name string) (bool, error) {
-	rest, same := []byte(name), true
-	consume := func(part []byte) {
-		if same {
-			rest, same = bytes.CutPrefix(rest, part)
-		}
-	}
-
-	for {
-		if _, err := r.Peek(1); err != nil {
-			return false, wrapEOF(err)
-		}
-
-		b, _ := r.Peek(r.Buffered())
-		n := bytes.IndexByte(b, '"')
-		if n < 0 {
-			n = len(b)
-		}
-		if i := bytes.IndexByte(b[:n], '\\'); i >= 0 {
-			n = i
-		}
-		consume(b[:n])
-
-		ends, escapes := n < len(b) && b[n] == '"', n < len(b) && b[n] == '\\'
-		r.Discard(min(n+1, len(b)))
-
-		switch {
-		case ends:
-			return same && len(rest) == 0, nil
-		case escapes:
-			x, err := readEscape(r)
-			if err != nil {
-				return false, wrapEOF(err)
-			}
-			consume(utf8.AppendRune(nil, x))
-		}
-	}
-}
-
-// readEscape reads the escape sequence after a backslash (RFC 8259, section 7).
-func readEscape(r *bufio.Reader) (rune, error) {
-	c, err := r.ReadByte()
-	if err != nil {
-		return 0, err
-	}
-
-	if c != 'u' {
-		i := strings.IndexByte(`"\/bfnrt`, c)
-		if i < 0 {
-			return 0, errInvalidUserList
-		}
-		return rune("\"\\/\b\f\n\r\t"[i]), nil
-	}
-
-	first, err := readUTF16Unit(r)
-	if err != nil || !utf16.IsSurrogate(first) {
-		return first, err
-	}
-	if next, err := r.Peek(2); err != nil || string(next) != `\u` {
-		return utf8.RuneError, nil // an unpaired surrogate, decoded as other decoders do
-	}
-
-	r.Discard(2)
-	second, err := readUTF16Unit(r)
-	return utf16.DecodeRune(first, second), err
-}
-
-func readUTF16Unit(r *bufio.Reader) (rune, error) {
-	var digits [4]byte
-	if _, err := io.ReadFull(r, digits[:]); err != nil {
-		return 0, err
-	}
-	n, err := strconv.ParseUint(string(digits[:]), 16, 16)
-	if err != nil {
-		return 0, errInvalidUserList
-	}
-	return rune(n), nil
 }

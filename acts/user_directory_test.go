@@ -2,6 +2,7 @@ package acts
 
 import (
 	"bufio"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/iotest"
 )
 
 // TestListContains covers whitespace, escapes and invalid lists.
@@ -42,6 +44,59 @@ func TestListContains(t *testing.T) {
 		known, err := listContains(bufio.NewReader(strings.NewReader(x.list)), x.name)
 		if known != x.known || (err != nil) != x.fails {
 			t.Errorf("%q in %s: %t, %v", x.name, x.list, known, err)
+		}
+	}
+}
+
+func TestLongNameDoesNotHideOthers(t *testing.T) {
+	// The limit is reached at each position of an escape sequence in turn.
+	for padding := range 12 {
+		long := strings.Repeat("x", padding) + strings.Repeat(`\\\"\u003c,`, 20_000)
+		list := `["` + long + `","ann", "` + long + `","` + long + `","bob","` + long + `"]`
+		for name, want := range map[string]bool{"ann": true, "bob": true, "": false, "carl": false} {
+			known, err := listContains(bufio.NewReader(strings.NewReader(list)), name)
+			if known != want || err != nil {
+				t.Errorf("padding %d: %q is known: %t, %v; want %t", padding, name, known, err, want)
+			}
+		}
+	}
+}
+
+func TestLongNameIsFoundOrSkippedInLittleMemory(t *testing.T) {
+	const length = 4 << 20
+	list := `["` + strings.Repeat("x", length) + `","` + strings.Repeat(`\u003c`, 100_000) + `"]`
+	if known, err := listContains(bufio.NewReader(strings.NewReader(list)), strings.Repeat("<", 100_000)); !known {
+		t.Errorf("the long name was not found: %v", err)
+	}
+
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	known, err := listContains(bufio.NewReader(strings.NewReader(list)), "ann")
+	runtime.ReadMemStats(&after)
+	if n := after.TotalAlloc - before.TotalAlloc; known || err != nil || n > length/2 {
+		t.Errorf("known = %t, %v after allocating %d bytes; want false and at most %d", known, err, n, length/2)
+	}
+}
+
+func TestUserListErrorNamesCause(t *testing.T) {
+	const invalid, truncated = "response is not a list of usernames", ": unexpected end of JSON"
+	long := `["` + strings.Repeat("x", 100_000)
+	for list, want := range map[string]string{
+		``: invalid + truncated, `[`: invalid + truncated, `["a",`: invalid + truncated, `["a`: invalid + truncated,
+		long: invalid + truncated, long + `"`: invalid + truncated,
+		`<html>`: invalid, `[null]`: invalid, `[["a"]]`: invalid, `["a",]`: invalid, long + `" "a"]`: invalid,
+	} {
+		if _, err := listContains(bufio.NewReader(strings.NewReader(list)), "b"); fmt.Sprint(err) != want {
+			t.Errorf("%.20s: error = %v, want %s", list, err, want)
+		}
+	}
+
+	for cause, want := range map[error]string{
+		io.ErrUnexpectedEOF: "cannot connect", context.DeadlineExceeded: "no response within 3s",
+	} {
+		body := io.MultiReader(strings.NewReader(`["a`), iotest.ErrReader(cause))
+		if _, err := listContains(bufio.NewReader(body), "b"); redactUsersError(err).Error() != want {
+			t.Errorf("after %v: error = %v, want %s", cause, redactUsersError(err), want)
 		}
 	}
 }
