@@ -343,10 +343,10 @@ func (c *documentChecker) checkUlimit(n *yaml.Node, path string) (ok bool) {
 	if _, err := strconv.ParseInt(n.Value, 10, 64); err == nil && n.Kind == yaml.ScalarNode {
 		value := n.Value
 		*n = yaml.Node{Kind: yaml.MappingNode, Tag: "!!map", Line: n.Line}
-		addKey(n, "soft", value, n.Line)
-		addKey(n, "hard", value, n.Line)
+		addString(n, "soft", value, n.Line)
+		addString(n, "hard", value, n.Line)
 	}
-	if mappingValue(n, "soft") == nil || mappingValue(n, "hard") == nil {
+	if MappingValue(n, "soft") == nil || MappingValue(n, "hard") == nil {
 		c.rejectValue(n, path, displayValue(n), want)
 		return false
 	}

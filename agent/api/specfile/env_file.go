@@ -18,7 +18,7 @@ import (
 // readEnvFiles adds the variables from env_file to env. Values in the document take precedence,
 // then those of later files.
 func (c *documentChecker) readEnvFiles(root *yaml.Node) {
-	envFile := mappingValue(root, "env_file")
+	envFile := MappingValue(root, "env_file")
 	if envFile == nil {
 		return
 	}
@@ -61,10 +61,10 @@ func (c *documentChecker) readEnvFiles(root *yaml.Node) {
 		}
 	}
 
-	removeKey(root, "env_file")
-	env, secret := mappingValue(root, "env"), mappingValue(root, "secret_env")
+	RemoveKey(root, "env_file")
+	env, secret := MappingValue(root, "env"), MappingValue(root, "secret_env")
 	if env == nil || env.ShortTag() == "!!null" {
-		removeKey(root, "env")
+		RemoveKey(root, "env")
 		env = &yaml.Node{Kind: yaml.MappingNode, Tag: "!!map", Line: envFile.Line}
 		root.Content = append(root.Content, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: "env", Line: envFile.Line}, env)
 	}
@@ -79,7 +79,7 @@ func (c *documentChecker) readEnvFiles(root *yaml.Node) {
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(values)) {
-		addKey(env, name, values[name], lines[name])
+		addString(env, name, values[name], lines[name])
 	}
 
 	if faults := checkEntries(c.file, env, "env with env_file", 1); faults != nil {

@@ -22,12 +22,13 @@ var includeKeys = map[reflect.Type]string{reflect.TypeFor[appspec.Spec](): "env_
 
 // resolveIncludes reads the files that a document refers to with files[].source, page and env_file.
 func (c *documentChecker) resolveIncludes(root *yaml.Node) {
-	if list := mappingValue(root, "files"); list != nil && list.Kind == yaml.SequenceNode {
+	if list := MappingValue(root, "files"); list != nil && list.Kind == yaml.SequenceNode {
 		for i, item := range list.Content {
 			c.readSource(item, "files["+strconv.Itoa(i)+"]")
 		}
 	}
-	if page := mappingValue(root, "page"); page != nil && page.Kind == yaml.ScalarNode && page.ShortTag() == "!!str" && !strings.Contains(page.Value, "<") {
+	page := MappingValue(root, "page")
+	if page != nil && page.Kind == yaml.ScalarNode && page.ShortTag() == "!!str" && !strings.Contains(page.Value, "<") {
 		b, _, fault := c.readInclude(page.Value)
 		b = textfile.Decode(b)
 		if fault == "" && !utf8.Valid(b) {
@@ -43,7 +44,7 @@ func (c *documentChecker) resolveIncludes(root *yaml.Node) {
 }
 
 func (c *documentChecker) readSource(item *yaml.Node, path string) {
-	source, content := mappingValue(item, "source"), mappingValue(item, "content")
+	source, content := MappingValue(item, "source"), MappingValue(item, "content")
 	switch {
 	case item.Kind != yaml.MappingNode:
 		return
@@ -66,17 +67,17 @@ func (c *documentChecker) readSource(item *yaml.Node, path string) {
 		}
 
 		f := appspec.FileOf("", b)
-		addKey(item, "content", f.Content, source.Line)
+		addString(item, "content", f.Content, source.Line)
 		if f.Encoding != "" {
-			removeKey(item, "encoding")
-			addKey(item, "encoding", f.Encoding, source.Line)
+			RemoveKey(item, "encoding")
+			addString(item, "encoding", f.Encoding, source.Line)
 		}
-		if executable && mappingValue(item, "executable") == nil {
-			addKey(item, "executable", "true", source.Line)
+		if executable && MappingValue(item, "executable") == nil {
+			addString(item, "executable", "true", source.Line)
 		}
 	}
 
-	removeKey(item, "source")
+	RemoveKey(item, "source")
 }
 
 // readInclude is ReadInclude within the limit of all included files.
@@ -126,30 +127,4 @@ func ReadInclude(file, name string) (content []byte, executable bool, fault stri
 	}
 
 	return content, info.Mode().Perm()&0o111 != 0, ""
-}
-
-// mappingValue returns the value of a key in a mapping, or nil.
-func mappingValue(n *yaml.Node, key string) *yaml.Node {
-	for i := 0; n.Kind == yaml.MappingNode && i+1 < len(n.Content); i += 2 {
-		if n.Content[i].Value == key {
-			return n.Content[i+1]
-		}
-	}
-	return nil
-}
-
-// addKey adds a key to a mapping, as if it were on the given line.
-func addKey(n *yaml.Node, key, value string, line int) {
-	n.Content = append(n.Content,
-		&yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: key, Line: line},
-		&yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: value, Line: line})
-}
-
-func removeKey(n *yaml.Node, key string) {
-	for i := 0; i+1 < len(n.Content); i += 2 {
-		if n.Content[i].Value == key {
-			n.Content = append(n.Content[:i:i], n.Content[i+2:]...)
-			return
-		}
-	}
 }

@@ -68,7 +68,7 @@ func spellUnlimited(root *yaml.Node) {
 		n := root
 		for key := range strings.SplitSeq(path, ".") {
 			if n != nil {
-				n = mappingValue(n, key)
+				n = MappingValue(n, key)
 			}
 		}
 		if n != nil && n.Value == strconv.Itoa(appspec.Unlimited) {

@@ -53,7 +53,7 @@ const kubernetesFault = "this is a Kubernetes manifest, which orch does not read
 	"apply a Compose file, or a spec that starts with name: and image:"
 
 func isKubernetesObject(document *yaml.Node) bool {
-	return mappingValue(document, "apiVersion") != nil && mappingValue(document, "kind") != nil
+	return MappingValue(document, "apiVersion") != nil && MappingValue(document, "kind") != nil
 }
 
 func lineFault(line string, parseErr error) string {

@@ -23,7 +23,7 @@ func (cr *converter) readDefaultBackup() {
 
 	cr.assignLines(&n, "x-orch", "backup")
 	for _, key := range []string{"dump", "verify", "service"} {
-		if n.Kind == yaml.MappingNode && mappingValue(&n, key) != nil {
+		if n.Kind == yaml.MappingNode && specfile.MappingValue(&n, key) != nil {
 			cr.addError("cannot be a default for all volumes: move it to the x-orch of one volume", "x-orch", "backup", key)
 			return
 		}
@@ -33,7 +33,7 @@ func (cr *converter) readDefaultBackup() {
 	probe.set(n.Line, "probe", "name")
 	probe.set(n.Line, placeholderImage, "image")
 	probe.set(n.Line, []appspec.Volume{{Name: "data", Target: "/data"}}, "volumes")
-	addMappingKey(mappingValue(probe.root, "volumes").Content[0], "backup", &n)
+	specfile.AddKey(specfile.MappingValue(probe.root, "volumes").Content[0], "backup", &n)
 
 	spec, faults := specfile.ParseDocument(cr.file, probe.root)
 	for _, f := range faults {
@@ -69,8 +69,10 @@ func (cr *converter) addDefaultBackup(volume *yaml.Node, b *declaredBackup) {
 
 	backup := specDraft{volume}.parent(defaults.Line, []string{"backup", ""})
 	for i := 0; i+1 < len(defaults.Content); i += 2 {
-		if key := defaults.Content[i].Value; mappingValue(backup, key) == nil && (key != "quiesce" || mappingValue(backup, "dump") == nil) {
-			addMappingKey(backup, key, defaults.Content[i+1])
+		key := defaults.Content[i].Value
+		isReplacedByDump := key == "quiesce" && specfile.MappingValue(backup, "dump") != nil
+		if specfile.MappingValue(backup, key) == nil && !isReplacedByDump {
+			specfile.AddKey(backup, key, defaults.Content[i+1])
 		}
 	}
 }

@@ -8,6 +8,8 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 	"go.yaml.in/yaml/v3"
+
+	"orch/agent/api/specfile"
 )
 
 // These expressions match what should not be stored unencrypted in the Raft log and snapshots.
@@ -69,13 +71,14 @@ func (cr *converter) sealExtensionEnv(s types.ServiceConfig, d specDraft) {
 		value, _ := declared[name].(string)
 		at := []string{"services", s.Name, "x-orch", "env", name}
 		_, wasSealed := running.SecretEnv[name]
-		switch sealed := mappingValue(d.root, "secret_env"); {
+		switch sealed := specfile.MappingValue(d.root, "secret_env"); {
 		case !cr.madeFrom(value, own) && !(wasSealed && cr.fromEnvFile(value)):
-		case sealed != nil && (sealed.Kind != yaml.MappingNode || mappingValue(sealed, name) != nil): // reported as an error
+		case sealed != nil && (sealed.Kind != yaml.MappingNode || specfile.MappingValue(sealed, name) != nil):
+			// reported as an error
 		case running.Env[name] == value:
 			cr.addNoteOnce(staysUnsealed, at...)
 		default:
-			removeMappingKey(mappingValue(d.root, "env"), name)
+			specfile.RemoveKey(specfile.MappingValue(d.root, "env"), name)
 			d.setNew(cr.lines.lineOf(at...), value, "secret_env", name)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"orch/agent/api/specfile"
 	"orch/fsm/appspec"
 )
 
@@ -48,7 +49,7 @@ func (cr *converter) convertHealthCheck(s types.ServiceConfig, d specDraft) {
 		d.set(line, healthSilence.String(), "health", "silence")
 	}
 
-	portCheck := mappingValue(mappingValue(d.root, "health"), "type")
+	portCheck := specfile.MappingValue(specfile.MappingValue(d.root, "health"), "type")
 	switch {
 	case h == nil && (earlier || !awaited):
 		return
@@ -137,7 +138,7 @@ func fitStartTimeout(s types.ServiceConfig, d specDraft) {
 	rollout, _ := extensionOf(s)["rollout"].(map[string]any)
 	text, _ := rollout["healthy_within"].(string)
 	within, err := time.ParseDuration(text)
-	deadline := mappingValue(mappingValue(d.root, "health"), "start_timeout")
+	deadline := specfile.MappingValue(specfile.MappingValue(d.root, "health"), "start_timeout")
 	if err != nil || within < time.Second || deadline == nil {
 		return
 	}

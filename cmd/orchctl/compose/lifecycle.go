@@ -11,6 +11,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"orch/agent/api/specfile"
 	"orch/fsm"
 	"orch/fsm/appspec"
 )
@@ -147,7 +148,7 @@ func (cr *converter) convertRunOnce(s types.ServiceConfig, policy restartPolicy,
 	d.set(line, true, "run_once")
 
 	for _, key := range []string{"command", "interval", "timeout", "failures", "fallback", "ignore_after"} {
-		removeMappingKey(d.parent(line, []string{"health", key}), key)
+		specfile.RemoveKey(d.parent(line, []string{"health", key}), key)
 	}
 
 	d.set(line, appspec.HealthNone, "health", "type")

@@ -128,7 +128,7 @@ func itemIdentity(item *yaml.Node, key string) string {
 	if key != "volumes" {
 		return item.Value
 	}
-	if target := mappingValue(item, "target"); target != nil {
+	if target := specfile.MappingValue(item, "target"); target != nil {
 		return target.Value
 	}
 	parts := strings.Split(variableExpressionRE.ReplaceAllString(item.Value, "$$"), ":")

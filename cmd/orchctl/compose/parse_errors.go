@@ -252,8 +252,9 @@ func (cr *converter) addPlaceholderImage(at []string) bool {
 	if service.value.Kind != yaml.MappingNode || !cr.markEdited(service.key.Line) {
 		return false
 	}
-	removeMappingKey(service.value, "image")
-	addMappingKey(service.value, "image", &yaml.Node{Kind: yaml.ScalarNode, Value: placeholderImage, Line: service.key.Line})
+	specfile.RemoveKey(service.value, "image")
+	image := &yaml.Node{Kind: yaml.ScalarNode, Value: placeholderImage, Line: service.key.Line}
+	specfile.AddKey(service.value, "image", image)
 	return true
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"go.yaml.in/yaml/v3"
 
+	"orch/agent/api/specfile"
 	"orch/fsm/appspec"
 )
 
@@ -178,7 +179,7 @@ func (d specDraft) commands(running appspec.Spec) []draftCommand {
 		{[]string{"before"}, "x-orch", running.Before},
 	}
 
-	jobs := mappingValue(d.root, "jobs")
+	jobs := specfile.MappingValue(d.root, "jobs")
 	for i := 0; jobs != nil && jobs.Kind == yaml.MappingNode && i < len(jobs.Content); i += 2 {
 		name := jobs.Content[i].Value
 		commands = append(commands, draftCommand{[]string{"jobs", name, "command"}, "x-orch", running.Jobs[name].Command})
@@ -186,7 +187,7 @@ func (d specDraft) commands(running appspec.Spec) []draftCommand {
 	commands = append(commands, draftCommand{[]string{"ready", "command"}, "x-orch", nil},
 		draftCommand{[]string{"rollout", "check", "command"}, "x-orch", nil})
 
-	volumes := mappingValue(d.root, "volumes")
+	volumes := specfile.MappingValue(d.root, "volumes")
 	for i := 0; volumes != nil && volumes.Kind == yaml.SequenceNode && i < len(volumes.Content); i++ {
 		for _, key := range []string{"dump", "verify"} {
 			commands = append(commands, draftCommand{[]string{"volumes", strconv.Itoa(i), "backup", key}, "volumes", nil})
@@ -223,7 +224,7 @@ func (cr *converter) sealArguments(s types.ServiceConfig, d specDraft) {
 		commands, secrets = append(commands, nodes), append(secrets, spans)
 	}
 
-	declared := mappingValue(d.root, "secrets")
+	declared := specfile.MappingValue(d.root, "secrets")
 	isMalformed := declared != nil && declared.Kind != yaml.MappingNode // it is reported as a type error
 	if !sealing || isMalformed {
 		return
@@ -242,7 +243,7 @@ func (d specDraft) stringList(at ...string) (nodes []*yaml.Node, values []string
 	for _, key := range at {
 		if i, err := strconv.Atoi(key); err == nil && n.Kind == yaml.SequenceNode {
 			n = n.Content[i]
-		} else if n = mappingValue(n, key); n == nil {
+		} else if n = specfile.MappingValue(n, key); n == nil {
 			return nil, nil
 		}
 	}
@@ -263,7 +264,7 @@ func (d specDraft) sealSpans(arg *yaml.Node, spans []span) {
 	secrets := d.parent(arg.Line, []string{"secrets", ""})
 	for _, m := range secretReferenceRE.FindAllStringSubmatchIndex(text, -1) {
 		reference, name := span{m[0], m[1]}, text[m[2]:m[3]]
-		if mappingValue(secrets, name) == nil || strings.HasPrefix(name, generatedSecretPrefix) {
+		if specfile.MappingValue(secrets, name) == nil || strings.HasPrefix(name, generatedSecretPrefix) {
 			spans = append(spans, reference) // the container must get this text as it is
 			continue
 		}

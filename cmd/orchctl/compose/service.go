@@ -46,7 +46,7 @@ func (cr *converter) convertService(s types.ServiceConfig) (spec appspec.Spec, e
 
 	spec.Source.Compose, spec.Source.DefaultBackup = true, cr.generatedVolumeBackup(spec)
 	if cmp.Or(cr.cluster.Level, fsm.NewestLevel) >= fsm.DeploymentLevel {
-		guessed := !cr.keepsEarlierDefaults(s.Name) && mappingValue(extension, "health") == nil
+		guessed := !cr.keepsEarlierDefaults(s.Name) && specfile.MappingValue(extension, "health") == nil
 		spec.Source.Marks = appspec.SpecMarks{Compose: true, GuessedCheck: guessed}
 	}
 
@@ -85,9 +85,9 @@ func (cr *converter) readExtension(s types.ServiceConfig) *yaml.Node {
 	if n.Kind != yaml.MappingNode {
 		return newSpecDraft(0).root
 	}
-	if mappingValue(&n, "backup") != nil {
+	if specfile.MappingValue(&n, "backup") != nil {
 		cr.addError("a service has no backup of its own: "+backupPlaces, "services", s.Name, "x-orch", "backup")
-		removeMappingKey(&n, "backup")
+		specfile.RemoveKey(&n, "backup")
 	}
 	cr.assignLines(&n, "services", s.Name, "x-orch")
 	return &n

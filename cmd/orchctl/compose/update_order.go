@@ -6,6 +6,7 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/types"
 
+	"orch/agent/api/specfile"
 	"orch/fsm"
 	"orch/fsm/appspec"
 )
@@ -89,9 +90,9 @@ func (cr *converter) stopsFirstForImage(s types.ServiceConfig) bool {
 
 // removeStartFirst removes rollout.order if x-orch has set it to startFirst.
 func (d specDraft) removeStartFirst() {
-	if rollout := mappingValue(d.root, "rollout"); rollout != nil {
-		if order := mappingValue(rollout, "order"); order != nil && order.Value == startFirst {
-			removeMappingKey(rollout, "order")
+	if rollout := specfile.MappingValue(d.root, "rollout"); rollout != nil {
+		if order := specfile.MappingValue(rollout, "order"); order != nil && order.Value == startFirst {
+			specfile.RemoveKey(rollout, "order")
 		}
 	}
 }

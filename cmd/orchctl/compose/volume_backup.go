@@ -13,6 +13,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"go.yaml.in/yaml/v3"
 
+	"orch/agent/api/specfile"
 	"orch/fsm/appspec"
 )
 
@@ -113,9 +114,9 @@ func (cr *converter) chooseBackupService(b *declaredBackup, users, writers []str
 // convertBackups adds the declared backups, or else the project's default, to the volumes of a draft.
 // The keys keep their lines, so that the errors of the spec point to where they are written.
 func (cr *converter) convertBackups(s types.ServiceConfig, d specDraft) {
-	for _, volume := range listItems(mappingValue(d.root, "volumes")) {
-		name := mappingValue(volume, "name")
-		if volume.Kind != yaml.MappingNode || name == nil || mappingValue(volume, "backup") != nil {
+	for _, volume := range listItems(specfile.MappingValue(d.root, "volumes")) {
+		name := specfile.MappingValue(volume, "name")
+		if volume.Kind != yaml.MappingNode || name == nil || specfile.MappingValue(volume, "backup") != nil {
 			continue
 		}
 
@@ -124,21 +125,22 @@ func (cr *converter) convertBackups(s types.ServiceConfig, d specDraft) {
 
 		if b.service != "" && b.service != s.Name {
 			if b.keys["if_lost"] == appspec.IfLostRestore { // it belongs with the backup
-				removeMappingKey(volume, "if_lost")
+				specfile.RemoveKey(volume, "if_lost")
 			}
 			continue
 		}
 
 		for _, key := range backupKeys {
 			var n yaml.Node
-			if b.keys[key] == nil || isOff(b.keys[key]) || mappingValue(volume, key) != nil || n.Encode(b.keys[key]) != nil {
+			hasOwn := specfile.MappingValue(volume, key) != nil
+			if b.keys[key] == nil || isOff(b.keys[key]) || hasOwn || n.Encode(b.keys[key]) != nil {
 				continue
 			}
 			cr.assignLines(&n, append(slices.Clone(b.at), key)...)
 			if n.Kind == yaml.MappingNode {
-				removeMappingKey(&n, "service")
+				specfile.RemoveKey(&n, "service")
 			}
-			addMappingKey(volume, key, &n)
+			specfile.AddKey(volume, key, &n)
 		}
 
 		cr.addDefaultBackup(volume, b)

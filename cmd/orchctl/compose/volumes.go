@@ -12,6 +12,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 	"go.yaml.in/yaml/v3"
 
+	"orch/agent/api/specfile"
 	"orch/fsm/appspec"
 )
 
@@ -164,7 +165,7 @@ func (cr *converter) namedVolume(s types.ServiceConfig, v types.ServiceVolumeCon
 // Docker gives each container its own, so they are only kept for a service with a single replica.
 func (cr *converter) anonymousVolumes(s types.ServiceConfig, spec appspec.Spec, extension *yaml.Node) {
 	for i, v := range s.Volumes {
-		if v.Type != types.VolumeTypeVolume || v.Source != "" || mappingValue(extension, "volumes") != nil {
+		if v.Type != types.VolumeTypeVolume || v.Source != "" || specfile.MappingValue(extension, "volumes") != nil {
 			continue
 		}
 
