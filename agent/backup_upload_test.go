@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -106,6 +107,30 @@ func TestGeneratedBackupPasswordIsReturnedUntilConfirmed(t *testing.T) {
 	if err := node.Archive(t.Context(), false, &state); err != nil || bytes.Contains(state.Bytes(), []byte(first.Password)) {
 		t.Errorf("the snapshot has the password, or failed: %v", err)
 	}
+}
+
+// restic ignores a byte order mark in a password file, but not in RESTIC_PASSWORD, which orchd uses.
+func TestRepositoryWhosePasswordHasByteOrderMark(t *testing.T) {
+	t.Parallel()
+	plain := existingRepository(t)
+	marked := api.BackupInitRequest{Repository: t.TempDir(), Password: "\ufeff" + plain.Password}
+	create := exec.CommandContext(t.Context(), "restic", "init", "--no-cache", "--repo", marked.Repository)
+	create.Env = []string{"RESTIC_PASSWORD=" + marked.Password}
+	if out, err := create.CombinedOutput(); err != nil {
+		t.Fatalf("restic init: %v: %s", err, out)
+	}
+
+	node := startCluster(t, "n1")[0]
+	node.initBackups(api.BackupInitRequest{Repository: marked.Repository, Password: plain.Password}, "password")
+	if result := node.initBackups(marked, ""); result.Created {
+		t.Errorf("result = %+v, want the existing repository", result)
+	}
+	node.importOneFile("db")
+	node.declareBackup("db", "2")
+	node.waitForBackups(1, "")
+
+	// The same password file opens a repository that restic has created from it.
+	node.initBackups(api.BackupInitRequest{Repository: plain.Repository, Password: marked.Password, Replace: true}, "")
 }
 
 func TestBackupsAreStoredPrunedAndFoundByAnotherCluster(t *testing.T) {

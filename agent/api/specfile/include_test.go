@@ -64,6 +64,23 @@ func TestFileSourcesAreIncluded(t *testing.T) {
 	}
 }
 
+func TestFileSourcesKeepTheirByteOrderMark(t *testing.T) {
+	for _, content := range []string{"\ufeffkey\r\n", "\xff\xfek\x00"} {
+		f := writeFiles(t, map[string]string{"key": content})
+		const spec = "name: web\nimage: x\nfiles: [{target: /a, source: key}, {target: /b, source: key, secret: true}]"
+		specs, err := Parse(f, []byte(spec))
+		if err != nil {
+			t.Fatal(err)
+		}
+		want := appspec.FileOf("", []byte(content))
+		for _, f := range specs[0].Files {
+			if f.Content != want.Content || f.Encoding != want.Encoding {
+				t.Errorf("content of %s = %q, want %q", f.Target, f.Content, want.Content)
+			}
+		}
+	}
+}
+
 // The files have the quirks that users and their editors produce.
 func TestEnvFiles(t *testing.T) {
 	f := writeFiles(t, map[string]string{

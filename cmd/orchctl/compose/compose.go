@@ -159,6 +159,9 @@ type converter struct {
 	// faultyLines have an error from loading. Further errors on them would follow from that one.
 	faultyLines map[int]bool
 	textUses    map[string][]textUse // see markUses
+
+	envFilesToCopy []includedEnvFile
+	copies         map[string]string // the paths of decoded copies, by the names of their files
 }
 
 // Read converts a Compose file. Variables are taken from env and from the .env file in its

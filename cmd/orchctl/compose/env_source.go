@@ -13,6 +13,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"orch/agent/api/specfile"
+	"orch/agent/lib/textfile"
 )
 
 // variables are the values that a project is interpolated with, and where they came from.
@@ -184,29 +185,33 @@ func (v variables) expand(text string) string {
 // limit, so they must have passed here first.
 func (cr *converter) withIncludedVariables(entry *yaml.Node, dir, includedDir string) types.Mapping {
 	v := cr.variables
-	var files []string
-	for _, file := range listItems(cr.lines.child(entry, "env_file")) {
-		files = append(files, joinPath(dir, v.expand(resolveAlias(file).Value)))
+	var files []includedEnvFile
+	for _, item := range listItems(cr.lines.child(entry, "env_file")) {
+		item = resolveAlias(item)
+		files = append(files, includedEnvFile{File{Name: joinPath(dir, v.expand(item.Value))}, entry, item})
 	}
 	if len(files) == 0 {
-		files = []string{filepath.Join(includedDir, ".env")}
+		files = []includedEnvFile{{File{Name: filepath.Join(includedDir, ".env")}, entry, nil}}
 	}
 
 	values := types.Mapping{}
-	for _, file := range slices.DeleteFunc(files, func(file string) bool { return !isFile(file) }) {
-		content, err := readTextFile(file)
-		if err != nil {
+	for _, f := range slices.DeleteFunc(files, func(f includedEnvFile) bool { return !isFile(f.Name) }) {
+		var err error
+		if f.Content, err = readTextFile(f.Name); err != nil {
 			cr.addLoadError(entry.Line, err.Error())
 		}
-		if !cr.addEnvFileWork(File{file, content}) {
+		if !cr.addEnvFileWork(f.File) {
 			break
+		}
+		if needsCopy(f.File) {
+			cr.envFilesToCopy = append(cr.envFilesToCopy, f)
 		}
 
 		lookup := v.expansion.LimitEnvFile(v.all.Resolve, values)
 		// The parser stops at the same fault, and reports it.
-		_ = dotenv.ParseWithFormat(bytes.NewReader(content), file, values, lookup, "")
+		_ = dotenv.ParseWithFormat(bytes.NewReader(textfile.Decode(f.Content)), f.Name, values, lookup, "")
 		if v.expansion.Fault != "" && len(cr.errs) == 0 {
-			cr.errs = specfile.Error{{File: file, Text: v.expansion.Fault}}
+			cr.errs = specfile.Error{{File: f.Name, Text: v.expansion.Fault}}
 		}
 	}
 

@@ -266,7 +266,7 @@ func (cr *converter) checkFileObjects() {
 func (cr *converter) checkLabelFiles(name string, service map[string]any) {
 	files, _ := service["label_file"].([]any)
 	values := types.Mapping{}
-	for _, file := range files {
+	for i, file := range files {
 		path := fmt.Sprint(file)
 		if !exists(path) { // the parser reports that
 			continue
@@ -278,6 +278,9 @@ func (cr *converter) checkLabelFiles(name string, service map[string]any) {
 		}
 		if !cr.addEnvFileWork(File{path, content}) {
 			return
+		}
+		if needsCopy(File{path, content}) {
+			files[i] = cr.decodedCopy(File{path, content})
 		}
 
 		// The parser reports all other faults.

@@ -28,11 +28,15 @@ func (cr *converter) load(ctx context.Context) bool {
 		cr.errs = append(cr.errs, specfile.Fault{File: dir, Text: err.Error()})
 	}
 
+	cr.copies = map[string]string{}
+	defer cr.removeCopies()
+
 	warnings := captureWarnings(func() {
 		var faults specfile.Error
 		cr.variables, faults = readVariables(cr.input, filepath.Dir(cr.file))
 		cr.errs = append(cr.errs, faults...)
 		cr.readSources()
+		cr.redirectIncludes()
 
 		if len(cr.errs) > 0 {
 			return

@@ -252,6 +252,25 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 	}
 }
 
+func TestSecretsAndMountedFilesKeepTheirBytes(t *testing.T) {
+	for _, content := range []string{"\ufeffkey\r\n", inUTF16("key\r\n")} {
+		p := mustReadFound(t, Input{}, map[string]string{
+			"compose.yaml": "services:\n  web: {image: x, secrets: [s], configs: [c], volumes: ['./file:/bound:ro']}\n" +
+				"secrets: {s: {file: file}}\nconfigs: {c: {file: file}}\n",
+			"file": content,
+		})
+		files, want := findSpec(t, p, "web").Files, appspec.FileOf("", []byte(content))
+		if len(files) != 3 {
+			t.Fatalf("files = %+v, want a secret, a config and a bind mount", files)
+		}
+		for _, f := range files {
+			if f.Content != want.Content || f.Encoding != want.Encoding {
+				t.Errorf("content of %s = %q, want %q", f.Target, f.Content, want.Content)
+			}
+		}
+	}
+}
+
 func TestRawEnvFileKeepsQuotesAndDollars(t *testing.T) {
 	p := mustReadFound(t, Input{}, map[string]string{
 		"compose.yaml": "services: {web: {image: x, env_file: [{path: raw.env, format: raw}, {path: none.env, required: false}]}}",

@@ -38,7 +38,7 @@ const placeholderImage = "missing"
 // recordParseError records an error of the parser, and disables the key that caused it. It reports
 // whether parsing again can find another fault.
 func (cr *converter) recordParseError(err error) (again bool) {
-	file, text := cr.file, strings.TrimSuffix(err.Error(), ": invalid compose project")
+	file, text := cr.file, strings.TrimSuffix(cr.withOriginalNames(err.Error()), ": invalid compose project")
 	if m := filePrefixRE.FindStringSubmatch(text); m != nil {
 		file, text = m[1], text[len(m[0]):]
 	}

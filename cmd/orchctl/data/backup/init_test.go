@@ -29,6 +29,7 @@ func TestBackupInitReadsCredentials(t *testing.T) {
 		{repository: "sftp://u@box.example/orch"},
 		{repository: "s3://backups", file: profile, wantID: "from-file"},
 		{repository: "s3://backups", file: "export AWS_ACCESS_KEY_ID='from-file'\nAWS_SECRET_ACCESS_KEY=\"s=1\"", wantID: "from-file"},
+		{repository: "s3://backups", file: "\ufeff" + profile[len("[default]\r\n"):], wantID: "from-file"},
 		{repository: "s3://backups", file: profile + profile, wantErr: "several access keys"},
 		{repository: "s3://backups", file: profile + "aws_session_token=t", wantErr: "will expire"},
 		{repository: "s3://backups", file: "AWS_ACCESS_KEY_ID=from-file", wantErr: "expected the lines"},
@@ -45,6 +46,18 @@ func TestBackupInitReadsCredentials(t *testing.T) {
 		if request.AccessKeyID != c.wantID || (request.SecretAccessKey == "s=1") != (c.wantID != "") {
 			t.Errorf("%+v: request = %+v", c, request)
 		}
+	}
+}
+
+func TestBackupPasswordIsNotDecoded(t *testing.T) {
+	commands, request := Commands{&cli.Session{}}, api.BackupInitRequest{Repository: "/mnt/backups"}
+	err := commands.readBackupSecrets(&request, strings.NewReader("\ufeffcaf\xe9\r\n"), "-", "")
+	if want := "\ufeffcaf\xe9"; err != nil || request.Password != want {
+		t.Errorf("password = %q, %v; want %q", request.Password, err, want)
+	}
+	err = commands.readBackupSecrets(&request, strings.NewReader("\xff\xfea\x00"), "-", "")
+	if err == nil || !strings.Contains(err.Error(), "save it as UTF-8") {
+		t.Errorf("error for UTF-16 = %v, want advice to use UTF-8", err)
 	}
 }
 
