@@ -149,3 +149,18 @@ func TestLostResponseCostsNoCheckpoint(t *testing.T) {
 		t.Errorf("error = %v, deployment = %+v; want ErrUnknown and none:\n%s", err, c.LatestDeployment(), out)
 	}
 }
+
+func TestPlanWarnsThatACheckpointMayNotBeStored(t *testing.T) {
+	c := clitest.ServeRelease(t, ", backup: {}")
+	c.Commit(fsm.RequestStandby{Key: "data"},
+		fsm.ReportBackup{Key: "data", Node: "n2", Repository: "r1", Error: "no such bucket", Failures: 1})
+	clitest.WantOutput(t, "apply -f shop.yaml --dry-run", "it may not reach the repository: no such bucket")
+}
+
+func TestRequiredCheckpointNeedsAProject(t *testing.T) {
+	c := clitest.ServeRelease(t, "")
+	clitest.WriteTestFile(t, "cache.yaml", `{name: cache, image: x, private: true,
+  volumes: [{name: cache, target: /data, scope: cluster, backup: {checkpoint: required}}]}`)
+	clitest.WantRejectedWithoutChange(t, c.FakeLeader, "apply -f cache.yaml --yes", "service cache needs a project")
+	clitest.MustRun(t, "apply", "-f", "cache.yaml", "--yes", "--no-checkpoint")
+}

@@ -1,6 +1,3 @@
-// Package apply implements 'orchctl apply', which turns spec files and Compose files into running
-// services. Start reading at applier.run. No service or volume changes before the confirmation.
-// Other commands apply their specs with Specs.
 package apply
 
 import (
@@ -73,7 +70,7 @@ type applier struct {
 }
 
 // run carries out the steps of an apply: lock, convert, check, build, plan, confirm, checkpoint, apply
-// and wait. Each is in the file of its name, and target has those that differ in a preview or a rehearsal.
+// and wait. The target has those that differ in a preview or a rehearsal.
 func (a *applier) run(input compose.Input) (err error) {
 	if !a.dry {
 		a.Requests.RideOutElections(a.ctx)

@@ -3,6 +3,7 @@ package apply_test
 import (
 	"bytes"
 	"encoding/json"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -242,5 +243,99 @@ func TestEachWebServiceOfAPreviewHasVariables(t *testing.T) {
 	}
 	if clitest.PreviewUp(t, "name: web\nimage: web\n"); len(previewSpec(t, l, "web").Env) != 2 {
 		t.Errorf("a single web service has the variables %q, want only the preview's two", previewSpec(t, l, "web").Env)
+	}
+}
+
+func TestPreviewOfABranch(t *testing.T) {
+	l := clitest.WithStaging(t)
+	clitest.WriteTestFile(t, "app.yaml", "services:\n  web: {image: web, x-orch: {hosts: [shop.example]}}\n")
+	const up, name = "preview up -p staging -f app.yaml --wait 0 ", "feature-login-48fad0826e"
+	const notice = `branch "feature/Login" is preview ` + name + " (-p staging-" + name + ")\n"
+	for range 2 {
+		out, errOut, err := clitest.RunWithStreams(t, up+"feature/Login")
+		if err != nil || !strings.HasSuffix(out, "//"+name+"-staging.pre.example\n") {
+			t.Fatalf("stdout = %q, error = %v; want the URL of %s\n%s", out, err, name, errOut)
+		}
+		if strings.Count(errOut, notice) != 1 {
+			t.Errorf("stderr = %q, want %q once", errOut, notice)
+		}
+	}
+	clitest.WantOutput(t, "ls -p staging-"+name, "web")
+	for _, other := range []string{"feature/login", "feature-login", strings.Repeat("long-", 20) + "x", "日本語"} {
+		clitest.MustRun(t, strings.Fields(up+other)...)
+	}
+	if previews := l.View().Previews("staging"); len(previews) != 5 {
+		t.Errorf("previews = %+v, want one for each of 5 branches", previews)
+	}
+	clitest.MustRun(t, strings.Fields("preview rm feature/Login -p staging --yes --wait 0")...)
+	for _, p := range l.View().Previews("staging") {
+		if want := p.Preview.Name == name; p.Preview.Removing != want {
+			t.Errorf("preview %s: removing = %t, want %t", p.Preview.Name, p.Preview.Removing, want)
+		}
+	}
+}
+
+func TestPreviewUpRetriesOnlyFailedRuns(t *testing.T) {
+	const name = "staging-pr-1-app"
+	place := fsm.Place{Service: name, Number: 1, Node: "n1", Port: 8500}
+	exit := fsm.Observe{Node: "n1", Service: name, Number: 1, Generation: 1, Phase: fsm.Stopped}
+	complete := exit
+	complete.Completed = true
+	stop := fsm.StopService{Service: name, Stopped: true}
+	begin := fsm.BeginTask{Service: name, Build: 1, Node: "n1"}
+	end := fsm.EndTask{Service: name, Build: 1, Attempt: 1, Node: "n1"}
+	for title, c := range map[string]struct {
+		key      string
+		commands []fsm.Command
+		want     uint64
+	}{
+		"failed run":     {"run_once: true", []fsm.Command{place, exit}, 2},
+		"completed run":  {"run_once: true", []fsm.Command{place, complete}, 1},
+		"stopped":        {"run_once: true", []fsm.Command{place, exit, stop}, 1},
+		"failed before":  {"before: [migrate]", []fsm.Command{begin, end}, 2},
+		"running before": {"before: [migrate]", []fsm.Command{begin}, 1},
+	} {
+		t.Run(title, func(t *testing.T) {
+			l, file := clitest.WithStaging(t), "name: app\nimage: app\n"+c.key+"\n"
+			clitest.PreviewUp(t, file)
+			for _, command := range c.commands {
+				if _, err := l.ProposeHere(t.Context(), command); err != nil {
+					t.Fatal(err)
+				}
+			}
+			clitest.PreviewUp(t, file, "--dry-run")
+			clitest.PreviewUp(t, file)
+			_, out := clitest.PreviewUp(t, file)
+			if sv, _ := l.View().Service(name); sv.Newest().Build != c.want {
+				t.Errorf("build = %d, want %d\n%s", sv.Newest().Build, c.want, out)
+			}
+		})
+	}
+}
+
+func TestPreviewUpWarnsOfSeedsThatASleepLoses(t *testing.T) {
+	const seed = `seed: {image: seed, depends_on: [db]},
+  web: {image: web, depends_on: {seed: {condition: service_completed_successfully}}}`
+	for name, c := range map[string]struct{ services, want string }{
+		"tmpfs":      {`db: {image: store, tmpfs: [/run, /store]}, ` + seed, "db-data:/store"},
+		"no volume":  {`db: {image: store}, ` + seed, "db-data:/ITS/DATA/DIRECTORY"},
+		"log volume": {`db: {image: store, tmpfs: [/store], volumes: [/logs]}, ` + seed, "db-data:/store"},
+		"indirect":   {`db: {image: api, depends_on: [kv]}, kv: {image: kv, tmpfs: [/kv]}, ` + seed, "kv-data:/kv"},
+		"before":     {`db: {image: postgres, tmpfs: [/pg]}, web: {image: web, x-orch: {before: [seed]}}`, "db-data:/pg"},
+		"volume":     {`db: {image: store, tmpfs: [/run], volumes: [/store]}, ` + seed, ""},
+		"no seed":    {`db: {image: postgres, tmpfs: [/pg]}, web: {image: web, depends_on: [db]}`, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			clitest.WithStaging(t)
+			_, out := clitest.PreviewUp(t, "services: {"+c.services+"}")
+			var got []string
+			advice := regexp.MustCompile(`warning: .* sleeps.*Compose: '(.*)'`)
+			for _, match := range advice.FindAllStringSubmatch(out, -1) {
+				got = append(got, match[1])
+			}
+			if strings.Join(got, " ") != c.want {
+				t.Errorf("advised volumes = %q, want %q\n%s", got, c.want, out)
+			}
+		})
 	}
 }

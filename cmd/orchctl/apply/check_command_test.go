@@ -2,6 +2,8 @@ package apply_test
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -91,4 +93,16 @@ func TestPlanDescribesBeforeCommand(t *testing.T) {
 	row, _ = l.View().Container("acts", 1)
 	propose(fsm.Forget{Row: row.Row()})
 	plan("before: [two]"+volume, "--dry-run", "while the running container has volume data too")
+}
+
+func TestApplyRejectsRedirectOutsideRoutes(t *testing.T) {
+	node, _ := clitest.StartRealNode(t)
+	file := filepath.Join(t.TempDir(), "cart.yaml")
+	if err := os.WriteFile(file, []byte("name: cart\nimage: none\nroutes: [/cart]\nredirect: {/old: /cart}\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	out, err := clitest.Run(t, "--addr", node.Socket, "apply", "-f", file, "--dry-run")
+	if want := "add /old to routes"; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("apply printed %q, %v, want an error with %q", out, err, want)
+	}
 }
