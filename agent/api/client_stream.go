@@ -39,7 +39,7 @@ func (c *Client) upload(ctx context.Context, method, path string, body io.Reader
 // ErrorTrailer carries the Error that ended an export after its first byte.
 const ErrorTrailer = "Orch-Error"
 
-// download copies the response of sendExport to w.
+// download copies an archive or a dump to w, and returns the error in its trailer.
 func (c *Client) download(ctx context.Context, path string, w io.Writer) error {
 	resp, err := c.volumeRequest(ctx, http.MethodGet, path, nil)
 	if err != nil {
@@ -62,7 +62,7 @@ type StreamEnd struct {
 	Error *Error `json:"error"`
 }
 
-// readJSONStream calls each for every item that streamJSON has written.
+// readJSONStream calls each for every item of a stream with one JSON object per line.
 func readJSONStream[T any](ctx context.Context, c *Client, path string, each func(T) error) error {
 	return requestJSONStream(ctx, c, http.MethodGet, path, nil, each)
 }

@@ -170,7 +170,7 @@ func EncodeError(err error) (e *Error, status int) {
 	return e, status
 }
 
-// DecodeError parses a response written by writeError.
+// DecodeError parses an error response.
 func DecodeError(status int, body []byte) error {
 	var b struct {
 		Error *Error `json:"error"`

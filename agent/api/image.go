@@ -100,13 +100,8 @@ func (c *Client) Images(ctx context.Context, sizes bool) (list []ImageInfo, err 
 	return list, c.call(ctx, http.MethodGet, path, nil, &list)
 }
 
-// PruneImages removes the images that no revision uses. With dry it only lists them.
-func (c *Client) PruneImages(ctx context.Context, dry bool) (list []ImageInfo, err error) {
-	return c.PruneProjectImages(ctx, "", dry)
-}
-
-// PruneProjectImages is PruneImages for the images that only one project has pushed. A node without
-// the route of Projects ignores the project.
+// PruneProjectImages removes the images that no revision uses; with a project, those that only it has pushed.
+// With dry it only lists them.
 func (c *Client) PruneProjectImages(ctx context.Context, project string, dry bool) (list []ImageInfo, err error) {
 	q := url.Values{}
 	if dry {

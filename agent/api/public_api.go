@@ -11,7 +11,7 @@ import (
 // PublicProtocol is the ALPN protocol with which a client asks for the API on the HTTPS port.
 const PublicProtocol = "orch-api/1"
 
-// PublicListener marks the listener of the HTTPS port for Server.Run.
+// PublicListener marks the listener of the HTTPS port for the server.
 type PublicListener struct{ net.Listener }
 
 // PublicAPIStatus reports whether and where the nodes serve the API on their HTTPS port.

@@ -14,13 +14,11 @@ import (
 
 // Package plan documents the fields of these types.
 type (
-	Plan           = plan.Plan           // what applying a spec would do
-	Change         = plan.Change         // a spec key whose value changes
-	PlanRow        = plan.PlanRow        // what happens to one container
-	PlanVolume     = plan.PlanVolume     // a volume of a service after the apply
-	PlanBefore     = plan.PlanBefore     // what happens to the before command
-	PlanPortMove   = plan.PlanPortMove   // a container that gives up its port
-	PlanStaleAlias = plan.PlanStaleAlias // an alias that running containers resolve to another service
+	Plan         = plan.Plan         // what applying a spec would do
+	Change       = plan.Change       // a spec key whose value changes
+	PlanRow      = plan.PlanRow      // what happens to one container
+	PlanVolume   = plan.PlanVolume   // a volume of a service after the apply
+	PlanPortMove = plan.PlanPortMove // a container that gives up its port
 )
 
 // Without a digest, an image's name may mean another image by the time of the apply: the client may have gone on

@@ -21,7 +21,7 @@ type Identity struct {
 	// Refused is set if the caller's certificate is no longer accepted. It wraps ErrRemoved or
 	// ErrLeft and says what to do.
 	Refused error
-	// Projects, if set, limits Role to these projects; see scopeRule.
+	// Projects, if set, limits Role to these projects.
 	Projects fsm.UserScope
 }
 
