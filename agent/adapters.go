@@ -63,13 +63,13 @@ func newEngine(c Config) (containerEngine, error) {
 func processDir(c Config) (string, error) { return filepath.Abs(filepath.Join(c.DataDir, "processes")) }
 
 func newDocker(c Config) (containerEngine, error) {
-	docker, err := engine.NewDocker("")
+	d, err := engine.NewDocker("")
 	if err != nil {
 		return nil, err
 	}
 	store := volumedir.Store{Dir: c.Complete().VolumeDir}
-	docker.ConfigureVolumes(engine.VolumeConfig{Dir: store.Dir, KeepIn: runner.ImageVolumeDir, Seeded: store.RecordSeed, Logger: c.Logger})
-	return docker, nil
+	d.ConfigureVolumes(engine.VolumeConfig{Dir: store.Dir, KeepIn: runner.ImageVolumeDir, Seeded: store.RecordSeed, Logger: c.Logger})
+	return d, nil
 }
 
 // runnerEngineAdapter adds the runner's optional methods, which only Docker implements.
@@ -77,76 +77,76 @@ type runnerEngineAdapter struct{ containerEngine }
 
 // RemoveAll removes a directory that containers have written to, even without root.
 func (e runnerEngineAdapter) RemoveAll(ctx context.Context, dir string) error {
-	if docker, ok := e.containerEngine.(*engine.Docker); ok {
-		return docker.RemoveAll(ctx, dir)
+	if d, ok := e.containerEngine.(*engine.Docker); ok {
+		return d.RemoveAll(ctx, dir)
 	}
 	return os.RemoveAll(dir)
 }
 
 // AdoptVolumes does nothing for processes, which have no anonymous volumes.
 func (e runnerEngineAdapter) AdoptVolumes(ctx context.Context, id string) error {
-	if docker, ok := e.containerEngine.(*engine.Docker); ok {
-		return docker.AdoptVolumes(ctx, id)
+	if d, ok := e.containerEngine.(*engine.Docker); ok {
+		return d.AdoptVolumes(ctx, id)
 	}
 	return nil
 }
 
 // spareCreator returns nil for the process engine, which cannot create a container ahead of time.
 func spareCreator(eng containerEngine) func(context.Context, string, runner.Spec) error {
-	docker, ok := eng.(*engine.Docker)
+	d, ok := eng.(*engine.Docker)
 	if !ok {
 		return nil
 	}
-	return docker.CreateSpare
+	return d.CreateSpare
 }
 
 // imagePinner returns nil for processes, which have no images.
 func imagePinner(eng containerEngine) func(context.Context, string, string, map[string]string) error {
-	docker, ok := eng.(*engine.Docker)
+	d, ok := eng.(*engine.Docker)
 	if !ok {
 		return nil
 	}
-	return docker.PinImage
+	return d.PinImage
 }
 
 // keepingStopper returns nil for processes, which are never taken for workers.
 func keepingStopper(eng containerEngine) func(context.Context, string, time.Duration) (bool, error) {
-	docker, ok := eng.(*engine.Docker)
+	d, ok := eng.(*engine.Docker)
 	if !ok {
 		return nil
 	}
-	return docker.StopAndKeep
+	return d.StopAndKeep
 }
 
 // listenerDetector returns nil for processes, which use the host's network.
 func listenerDetector(eng containerEngine, clusterID func() string,
 	listens func(*engine.Docker, context.Context, string, int) bool) func(context.Context, fsm.Container, int) bool {
-	docker, ok := eng.(*engine.Docker)
+	d, ok := eng.(*engine.Docker)
 	if !ok {
 		return nil
 	}
 
 	return func(ctx context.Context, row fsm.Container, port int) bool {
-		return listens(docker, ctx, runner.Name(clusterID(), row), port)
+		return listens(d, ctx, runner.Name(clusterID(), row), port)
 	}
 }
 
 // socketObserver sees nothing of processes, which use the host's network.
 func socketObserver(eng containerEngine, clusterID func() string) func(context.Context, fsm.Container) (bool, bool) {
 	return func(ctx context.Context, row fsm.Container) (listens, known bool) {
-		docker, ok := eng.(*engine.Docker)
+		d, ok := eng.(*engine.Docker)
 		if !ok {
 			return false, false
 		}
-		return docker.Listens(ctx, runner.Name(clusterID(), row))
+		return d.Listens(ctx, runner.Name(clusterID(), row))
 	}
 }
 
 // isConfined reports whether the engine is Docker's snap, and dir is outside the directories that the snap can mount.
 func isConfined(eng containerEngine, dir string) bool {
 	const snapData = "/snap/docker/" // below /var, which may be a link to another disk
-	docker, ok := eng.(*engine.Docker)
-	if !ok || !strings.Contains(docker.Root(), snapData) {
+	d, ok := eng.(*engine.Docker)
+	if !ok || !strings.Contains(d.Root(), snapData) {
 		return false
 	}
 
@@ -155,8 +155,8 @@ func isConfined(eng containerEngine, dir string) bool {
 
 // removeProjectNetworks does nothing for processes, which use the host's network.
 func removeProjectNetworks(ctx context.Context, eng containerEngine, cluster, node string) error {
-	if docker, ok := eng.(*engine.Docker); ok {
-		return network.RemoveProjectNetworks(ctx, docker, cluster, node)
+	if d, ok := eng.(*engine.Docker); ok {
+		return network.RemoveProjectNetworks(ctx, d, cluster, node)
 	}
 	return nil
 }

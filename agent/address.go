@@ -152,12 +152,12 @@ func (c Config) clientAddrs() []string {
 }
 
 func (c Config) networkConfig(eng containerEngine) network.Config {
-	docker, _ := eng.(*engine.Docker)
+	d, _ := eng.(*engine.Docker)
 	pools, _ := network.ParseSubnetPools(c.ProjectSubnets) // checked by Validate
 	return network.Config{
 		NodeID: c.NodeID, Addr: c.Addr, DataDir: c.DataDir, ProxyAddr: c.ProxyAddr, TLSAddr: c.Requests.TLSAddr,
 		APIAddr: c.APIAddr, RaftAddr: c.RaftAddr, GossipAddr: c.GossipAddr, MetricsAddr: c.MetricsAddr,
-		Engine: docker, SubnetPools: pools, HasTLSFiles: c.Requests.TLSCert != "", FirewallOff: c.Firewall == firewallOff,
+		Engine: d, SubnetPools: pools, HasTLSFiles: c.Requests.TLSCert != "", FirewallOff: c.Firewall == firewallOff,
 		AllowMetadata: c.AllowMetadata, Logger: c.Logger.With("node", c.NodeID),
 	}
 }

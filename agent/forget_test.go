@@ -122,8 +122,8 @@ func (s *shop) measure() footprint {
 	}
 	if s.cfg.Engine == "docker" {
 		own := "label=orch.node=" + s.cfg.NodeID
-		listed := docker(s.t, "ps", "-a", "-f", own, "--format", "{{.Names}}") + "\n" +
-			docker(s.t, "network", "ls", "-f", own, "--format", "{{.Name}}")
+		listed := dockerCLI(s.t, "ps", "-a", "-f", own, "--format", "{{.Names}}") + "\n" +
+			dockerCLI(s.t, "network", "ls", "-f", own, "--format", "{{.Name}}")
 		left := slices.DeleteFunc(strings.Fields(listed), func(n string) bool { return !hasRemovedMark(n) })
 		f.names = append(f.names, left...)
 	}
@@ -165,7 +165,7 @@ func (s *shop) waitForSpare() {
 	}
 
 	s.waitFor("shop-web has a spare", func(context.Context) error {
-		names := docker(s.t, "ps", "-a", "-f", "label=orch.node="+s.cfg.NodeID, "-f", "label=orch.service=shop-web",
+		names := dockerCLI(s.t, "ps", "-a", "-f", "label=orch.node="+s.cfg.NodeID, "-f", "label=orch.service=shop-web",
 			"--format", "{{.Names}}")
 		return unless(strings.Contains(names, "-spare"))
 	})

@@ -36,7 +36,7 @@ func TestLowPriorityOnDocker(t *testing.T) {
 	}
 	containers := func(status string) string {
 		own := "label=orch.node=" + s.cfg.NodeID
-		return docker(t, "ps", "-aq", "-f", own, "-f", "name=shop-app", "-f", "status="+status)
+		return dockerCLI(t, "ps", "-aq", "-f", own, "-f", "name=shop-app", "-f", "status="+status)
 	}
 	app := s.spec("shop", "app", "")
 	app.Resources.SwapMiB = 16
@@ -62,7 +62,7 @@ func TestLowPriorityOnDocker(t *testing.T) {
 		t.Errorf("the running container is %q, want still %q", now, running)
 	}
 
-	docker(t, "kill", running)
+	dockerCLI(t, "kill", running)
 	s.waitFor("it is restarted", func(context.Context) error {
 		rows, err := s.PS(ctx)
 		if err != nil {

@@ -159,11 +159,11 @@ func busyboxImage(t *testing.T) string {
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("import %s: %v: %s", image, err, out)
 	}
-	t.Cleanup(func() { docker(t, "rmi", image) })
+	t.Cleanup(func() { dockerCLI(t, "rmi", image) })
 	return image
 }
 
-func docker(t *testing.T, args ...string) string {
+func dockerCLI(t *testing.T, args ...string) string {
 	t.Helper()
 	out, err := exec.Command("docker", args...).CombinedOutput()
 	if err != nil {

@@ -49,8 +49,8 @@ func ServeWatchdog(ctx context.Context, conn io.ReadWriteCloser, log *slog.Logge
 				return nil, err
 			}
 		}
-		docker, err := engine.NewDocker("")
-		return watchdogEngine(func() (containerEngine, error) { return docker, nil }), err
+		d, err := engine.NewDocker("")
+		return watchdogEngine(func() (containerEngine, error) { return d, nil }), err
 	}, log)
 }
 

@@ -41,13 +41,13 @@ func TestFrozenEngineResolvesOnlyWhatTheStateKnows(t *testing.T) {
 			}))
 			defer frozen.Close()
 
-			docker, err := engine.NewDocker("tcp://" + frozen.Listener.Addr().String())
+			d, err := engine.NewDocker("tcp://" + frozen.Listener.Addr().String())
 			if err != nil {
 				t.Fatal(err)
 			}
-			defer docker.Close()
+			defer d.Close()
 
-			s := &Service{node: "n1", docker: docker, state: c.View, log: slog.New(slog.DiscardHandler)}
+			s := &Service{node: "n1", docker: d, state: c.View, log: slog.New(slog.DiscardHandler)}
 			image, err := s.Image(ctx, tt.spec, "")
 			if tt.refused && !errors.Is(err, api.ErrBadRequest) {
 				t.Errorf("image = %+v, error = %v; want a refusal", image, err)

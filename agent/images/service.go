@@ -100,13 +100,13 @@ func clusterRepository(cluster string) string { return "orch/" + cluster[:min(6,
 // RemoveAll removes the images of a cluster that this node has left, except those that a
 // container uses.
 func RemoveAll(ctx context.Context, eng any, cluster string) error {
-	docker, ok := eng.(*engine.Docker)
+	d, ok := eng.(*engine.Docker)
 	if !ok {
 		return nil
 	}
-	names, err := docker.Names(ctx, clusterRepository(cluster))
+	names, err := d.Names(ctx, clusterRepository(cluster))
 	for _, name := range names {
-		err = errors.Join(err, docker.Untag(ctx, name))
+		err = errors.Join(err, d.Untag(ctx, name))
 	}
 	return err
 }

@@ -309,10 +309,10 @@ func (pn *projectNetworks) sweep(ctx context.Context) error {
 }
 
 // RemoveProjectNetworks removes the networks of a node that has no containers.
-func RemoveProjectNetworks(ctx context.Context, docker *engine.Docker, cluster, node string) error {
-	networks, err := docker.Networks(ctx, ownerLabels(cluster, node))
+func RemoveProjectNetworks(ctx context.Context, d *engine.Docker, cluster, node string) error {
+	networks, err := d.Networks(ctx, ownerLabels(cluster, node))
 	for _, network := range networks {
-		err = errors.Join(err, docker.RemoveNetwork(ctx, network.ID))
+		err = errors.Join(err, d.RemoveNetwork(ctx, network.ID))
 	}
 	return err
 }

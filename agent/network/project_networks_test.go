@@ -33,12 +33,12 @@ func engineWithDuplicates(t *testing.T, inUse []string, removed chan<- string) *
 		}
 	}))
 	t.Cleanup(server.Close)
-	docker, err := engine.NewDocker("tcp://" + server.Listener.Addr().String())
+	d, err := engine.NewDocker("tcp://" + server.Listener.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { docker.Close() })
-	return docker
+	t.Cleanup(func() { d.Close() })
+	return d
 }
 
 func TestUnusedDuplicateOfANetworkIsRemoved(t *testing.T) {

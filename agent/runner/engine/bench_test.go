@@ -28,9 +28,9 @@ func BenchmarkDocker(b *testing.B) {
 		}
 	}
 	spec := func(i int) Spec {
-		name := fmt.Sprintf("orch-engine-%s-bench-%d", service.run, i)
+		name := fmt.Sprintf("orch-engine-%s-bench-%d", service.RunID, i)
 		return Spec{
-			Name: name, Image: service.image, Labels: map[string]string{"orch.test": service.run},
+			Name: name, Image: service.image, Labels: map[string]string{"orch.test": service.RunID},
 			HostIP: service.addr, HostPort: 18999, ContainerPort: 8000, MemoryBytes: 64 << 20, NanoCPUs: 1e9,
 		}
 	}

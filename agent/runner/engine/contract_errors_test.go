@@ -11,11 +11,11 @@ import (
 
 func testPortHeldByContainer(t *testing.T, b engineFixture) {
 	holder := b.spec(t)
-	b.run(t, holder)
-	waitForHello(t, holder.addr(), holder.Name)
+	b.MustRun(t, holder)
+	waitForHello(t, hostAddr(holder), holder.Name)
 	s := holder
 	s.Name += "-second"
-	t.Cleanup(func() { b.kill(t, s.Name) })
+	t.Cleanup(func() { b.MustKill(t, s.Name) })
 	if _, err := b.Run(t.Context(), s); !errors.Is(err, ErrPortTaken) {
 		t.Fatalf("run on a container's port: %v; want ErrPortTaken", err)
 	}
@@ -24,7 +24,7 @@ func testPortHeldByContainer(t *testing.T, b engineFixture) {
 
 func testPortHeldByProcess(t *testing.T, b engineFixture) {
 	s := b.spec(t)
-	l, err := net.Listen("tcp", s.addr())
+	l, err := net.Listen("tcp", hostAddr(s))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,8 +34,8 @@ func testPortHeldByProcess(t *testing.T, b engineFixture) {
 	}
 	b.wantRemoved(t, s.Name)
 	l.Close()
-	b.run(t, s)
-	waitForHello(t, s.addr(), s.Name)
+	b.MustRun(t, s)
+	waitForHello(t, hostAddr(s), s.Name)
 }
 
 func testNoImage(t *testing.T, b engineFixture) {
@@ -43,7 +43,7 @@ func testNoImage(t *testing.T, b engineFixture) {
 	if ok, err := b.HasImage(t.Context(), s.Image); !ok || err != nil {
 		t.Fatalf("has image: %v, %v", ok, err)
 	}
-	s.Image = "orch-engine-test:not-" + service.run
+	s.Image = "orch-engine-test:not-" + service.RunID
 	if ok, err := b.HasImage(t.Context(), s.Image); ok || err != nil {
 		t.Fatalf("has an image that is not there: %v, %v", ok, err)
 	}
@@ -55,9 +55,9 @@ func testNoImage(t *testing.T, b engineFixture) {
 
 func testNameHeldByForeignContainer(t *testing.T, b engineFixture) {
 	s := b.spec(t)
-	c := b.run(t, s)
+	c := b.MustRun(t, s)
 	other := s
-	other.Labels = map[string]string{"orch.test": service.run, "case": "foreign"}
+	other.Labels = map[string]string{"orch.test": service.RunID, "case": "foreign"}
 	other.HostPort = testutil.ReservePort()
 	if _, err := b.Run(t.Context(), other); !errors.Is(err, ErrNameTaken) {
 		t.Fatalf("run with a foreign container's name: %v; want ErrNameTaken", err)
@@ -84,10 +84,10 @@ func testInvalidSpecs(t *testing.T, b engineFixture) {
 		c, err := b.Run(t.Context(), s)
 		if err == nil {
 			t.Errorf("%s: ran as %+v", what, c)
-			b.kill(t, c.ID)
+			b.MustKill(t, c.ID)
 		}
 	}
-	if list, err := b.List(t.Context(), map[string]string{"orch.test": service.run, "case": t.Name()}); err != nil || len(list) != 0 {
+	if list, err := b.List(t.Context(), map[string]string{"orch.test": service.RunID, "case": t.Name()}); err != nil || len(list) != 0 {
 		t.Fatalf("refused specs left %+v, %v", list, err)
 	}
 }

@@ -14,7 +14,7 @@ import (
 
 func testExecReturnsResult(t *testing.T, b engineFixture) {
 	s := b.spec(t)
-	c := b.run(t, s)
+	c := b.MustRun(t, s)
 	for arg, code := range map[string]int{"0": 0, "3": 3} {
 		got, err := b.Exec(t.Context(), c.ID, []string{b.programPath, arg})
 		if err != nil || got.Code != code || got.TimedOut || got.Output != arg+" of "+s.Name+" in /" {
@@ -33,8 +33,8 @@ func testExecReturnsResult(t *testing.T, b engineFixture) {
 // testHungExecIsKilled checks that neither the command nor its child is left behind.
 func testHungExecIsKilled(t *testing.T, b engineFixture) {
 	s := b.spec(t)
-	c := b.run(t, s)
-	waitForHello(t, s.addr(), s.Name)
+	c := b.MustRun(t, s)
+	waitForHello(t, hostAddr(s), s.Name)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var got ExecResult
@@ -48,7 +48,7 @@ func testHungExecIsKilled(t *testing.T, b engineFixture) {
 		t.Errorf("Exec = %+v, %v; want it killed, with its output", got, err)
 	}
 	testutil.WaitFor(t, "the end of the command and its child", func() bool { return len(execProcesses(s.Name)) == 0 })
-	waitForHello(t, s.addr(), s.Name)
+	waitForHello(t, hostAddr(s), s.Name)
 }
 
 // execProcesses returns the processes that have a container's environment and at least one
@@ -69,7 +69,7 @@ func execProcesses(name string) (found []string) {
 // is killed on cancellation.
 func testAttachStreamsInput(t *testing.T, b engineFixture) {
 	s := b.spec(t)
-	c := b.run(t, s)
+	c := b.MustRun(t, s)
 	var out, errs strings.Builder
 	code, err := b.Attach(t.Context(), c.ID, Session{Command: []string{b.programPath, "echo"},
 		In: strings.NewReader("good deeds"), Out: &out, Err: &errs})

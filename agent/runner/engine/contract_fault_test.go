@@ -9,8 +9,8 @@ import (
 
 func testPauseAndResume(t *testing.T, b engineFixture) {
 	s := b.spec(t)
-	c := b.run(t, s)
-	waitForHello(t, s.addr(), s.Name)
+	c := b.MustRun(t, s)
+	waitForHello(t, hostAddr(s), s.Name)
 	for range 2 { // pausing twice succeeds
 		if err := b.Pause(t.Context(), c.ID); err != nil {
 			t.Fatal(err)
@@ -23,11 +23,11 @@ func testPauseAndResume(t *testing.T, b engineFixture) {
 		}
 	}
 	testutil.WaitFor(t, "state running", func() bool { return b.state(t, c.ID) == "running" })
-	waitForHello(t, s.addr(), s.Name)
+	waitForHello(t, hostAddr(s), s.Name)
 }
 
 func testCrashLeavesContainer(t *testing.T, b engineFixture) {
-	c := b.run(t, b.spec(t))
+	c := b.MustRun(t, b.spec(t))
 	for range 2 { // crashing twice succeeds
 		if err := b.Crash(t.Context(), c.ID); err != nil {
 			t.Fatal(err)
@@ -37,7 +37,7 @@ func testCrashLeavesContainer(t *testing.T, b engineFixture) {
 	if now, err := b.Inspect(t.Context(), c.ID); err != nil || now.ExitCode != 137 {
 		t.Fatalf("after a crash: %+v, %v; want exit code 137", now, err)
 	}
-	b.kill(t, c.ID)
+	b.MustKill(t, c.ID)
 	if err := errors.Join(b.Pause(t.Context(), c.ID), b.Resume(t.Context(), c.ID),
 		b.Crash(t.Context(), c.ID)); !errors.Is(err, ErrNotFound) {
 		t.Fatalf("removed container: err = %v, want ErrNotFound", err)

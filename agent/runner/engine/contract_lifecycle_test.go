@@ -16,14 +16,14 @@ import (
 func testRunListStop(t *testing.T, b engineFixture) {
 	s := b.spec(t)
 	before := time.Now()
-	c := b.run(t, s)
+	c := b.MustRun(t, s)
 	if c.State != "running" || c.Name != s.Name || c.Image != s.Image || c.HostIP != s.HostIP || c.HostPort != s.HostPort {
 		t.Fatalf("run gave %+v", c)
 	}
 	if c.Created.Before(before) || c.Created.After(time.Now()) {
 		t.Fatalf("Created = %s, want a time during the Run that began at %s", c.Created, before)
 	}
-	waitForHello(t, s.addr(), s.Name)
+	waitForHello(t, hostAddr(s), s.Name)
 	waitForHello(t, c.Addr, s.Name)
 	list, err := b.List(t.Context(), s.Labels)
 	if err != nil || len(list) != 1 {
@@ -34,18 +34,18 @@ func testRunListStop(t *testing.T, b engineFixture) {
 		l.HostIP != c.HostIP || l.HostPort != c.HostPort || !hasLabels(l.Labels, s.Labels) || c.Created.Unix() != l.Created.Unix() {
 		t.Fatalf("list gave %+v, run %+v", l, c)
 	}
-	if list, err := b.List(t.Context(), map[string]string{"orch.test": service.run, "case": "another"}); err != nil || len(list) != 0 {
+	if list, err := b.List(t.Context(), map[string]string{"orch.test": service.RunID, "case": "another"}); err != nil || len(list) != 0 {
 		t.Fatalf("list by a label that is not there gave %+v, %v", list, err)
 	}
 	for range 2 { // stopping a removed container succeeds
-		b.stop(t, c.ID, time.Hour) // SIGTERM must end it
+		b.MustStop(t, c.ID, time.Hour) // SIGTERM must end it
 	}
 	b.wantRemoved(t, c.ID)
 }
 
 func testRunTwiceAdopts(t *testing.T, b engineFixture) {
 	s := b.spec(t)
-	first, second := b.run(t, s), b.run(t, s)
+	first, second := b.MustRun(t, s), b.MustRun(t, s)
 	if first.ID != second.ID || second.Addr != first.Addr {
 		t.Fatalf("run gave %+v, then %+v", first, second)
 	}
@@ -69,13 +69,13 @@ func testConcurrentRunsStartOne(t *testing.T, b engineFixture) {
 	if ids = slices.Compact(ids); len(ids) != 1 || ids[0] == "" {
 		t.Fatalf("concurrent runs returned the containers %q, want one", ids)
 	}
-	waitForHello(t, s.addr(), s.Name)
+	waitForHello(t, hostAddr(s), s.Name)
 }
 
 func testKillIsIdempotent(t *testing.T, b engineFixture) {
 	s := b.spec(t, "DEAF=1")
-	c := b.run(t, s)
-	waitForHello(t, s.addr(), s.Name)
+	c := b.MustRun(t, s)
+	waitForHello(t, hostAddr(s), s.Name)
 	for range 2 {
 		if err := b.Kill(t.Context(), c.ID); err != nil {
 			t.Fatal(err)
@@ -83,7 +83,7 @@ func testKillIsIdempotent(t *testing.T, b engineFixture) {
 	}
 	b.wantRemoved(t, c.ID)
 	b.wantRemoved(t, s.Name)
-	again := b.run(t, s) // the name and the port are free immediately
+	again := b.MustRun(t, s) // the name and the port are free immediately
 	if again.ID == c.ID {
 		t.Fatal("a killed container's ID came back")
 	}
@@ -91,8 +91,8 @@ func testKillIsIdempotent(t *testing.T, b engineFixture) {
 
 func testKillPaused(t *testing.T, b engineFixture) {
 	s := b.spec(t)
-	c := b.run(t, s)
-	b.pause(t, c)
+	c := b.MustRun(t, s)
+	b.PauseExternally(t, c)
 	testutil.WaitFor(t, "state paused", func() bool { return b.state(t, c.ID) == "paused" })
 	if err := b.Kill(t.Context(), c.ID); err != nil {
 		t.Fatal(err)
@@ -102,19 +102,19 @@ func testKillPaused(t *testing.T, b engineFixture) {
 
 func testStopPaused(t *testing.T, b engineFixture) {
 	s := b.spec(t)
-	c := b.run(t, s)
-	b.pause(t, c)
+	c := b.MustRun(t, s)
+	b.PauseExternally(t, c)
 	testutil.WaitFor(t, "state paused", func() bool { return b.state(t, c.ID) == "paused" })
-	b.stop(t, c.ID, time.Hour) // SIGTERM must end it, although it is paused
+	b.MustStop(t, c.ID, time.Hour) // SIGTERM must end it, although it is paused
 	b.wantRemoved(t, c.ID)
 }
 
 func testStopKillsAfterGrace(t *testing.T, b engineFixture) {
 	s := b.spec(t, "DEAF=1")
-	c := b.run(t, s)
-	waitForHello(t, s.addr(), s.Name)
+	c := b.MustRun(t, s)
+	waitForHello(t, hostAddr(s), s.Name)
 	start := time.Now()
-	b.stop(t, c.ID, time.Second)
+	b.MustStop(t, c.ID, time.Second)
 	if took := time.Since(start); took < 900*time.Millisecond {
 		t.Fatalf("Stop returned after %s, before the grace period of 1s had passed", took)
 	}
@@ -140,17 +140,17 @@ func testExitAtStart(t *testing.T, b engineFixture) {
 
 func testRunAfterExit(t *testing.T, b engineFixture) {
 	s := b.spec(t)
-	first := b.run(t, s)
+	first := b.MustRun(t, s)
 	b.killExternally(t, first)
 	testutil.WaitFor(t, "state exited", func() bool { return b.state(t, first.ID) == "exited" })
 	if c, err := b.Inspect(t.Context(), first.ID); err != nil || c.ExitCode != 137 {
 		t.Fatalf("a killed container: %+v, %v; want exit code 137", c, err)
 	}
-	second := b.run(t, s)
+	second := b.MustRun(t, s)
 	if second.ID == first.ID || second.State != "running" {
 		t.Fatalf("run after an exit gave %+v", second)
 	}
-	waitForHello(t, s.addr(), s.Name)
+	waitForHello(t, hostAddr(s), s.Name)
 }
 
 func testLeftoverCreated(t *testing.T, b engineFixture) {
@@ -160,33 +160,33 @@ func testLeftoverCreated(t *testing.T, b engineFixture) {
 	if err != nil || left.State != "created" {
 		t.Fatalf("the leftover is %+v, %v", left, err)
 	}
-	if c := b.run(t, s); c.ID == left.ID || c.State != "running" {
+	if c := b.MustRun(t, s); c.ID == left.ID || c.State != "running" {
 		t.Fatalf("run over a leftover gave %+v", c)
 	}
-	waitForHello(t, s.addr(), s.Name)
+	waitForHello(t, hostAddr(s), s.Name)
 }
 
 func testStartWhenPortFree(t *testing.T, b engineFixture) {
 	old := b.spec(t)
-	previous := b.run(t, old)
-	waitForHello(t, old.addr(), old.Name)
+	previous := b.MustRun(t, old)
+	waitForHello(t, hostAddr(old), old.Name)
 	for i, before := range []func(){
 		func() {}, // still running
-		func() { b.pause(t, previous) },
+		func() { b.PauseExternally(t, previous) },
 		func() { b.killExternally(t, previous) },
-		func() { b.kill(t, previous.ID) }, // already removed
+		func() { b.MustKill(t, previous.ID) }, // already removed
 	} {
 		before()
 		s := old
 		s.Name = fmt.Sprintf("%s-%d", old.Name, i)
 		s.Env = []string{"WHO=" + s.Name}
-		t.Cleanup(func() { b.kill(t, s.Name) })
+		t.Cleanup(func() { b.MustKill(t, s.Name) })
 		s.StartWhenPortFree, s.WaitForSlot = true, func() error { return b.Kill(t.Context(), previous.ID) }
 		now, err := b.Run(t.Context(), s)
 		if err != nil {
 			t.Fatalf("replacement %d: %v", i, err)
 		}
-		waitForHello(t, s.addr(), s.Name)
+		waitForHello(t, hostAddr(s), s.Name)
 		b.wantRemoved(t, previous.ID)
 		previous = now
 	}
@@ -194,16 +194,16 @@ func testStartWhenPortFree(t *testing.T, b engineFixture) {
 
 func testRunWaitsForSlot(t *testing.T, b engineFixture) {
 	old := b.spec(t)
-	previous := b.run(t, old)
+	previous := b.MustRun(t, old)
 	s, errNoSlot := old, errors.New("no slot")
 	s.Name, s.WaitForSlot = old.Name+"-next", func() error { return errNoSlot }
 	s.Env = []string{"WHO=" + s.Name}
-	t.Cleanup(func() { b.kill(t, s.Name) })
+	t.Cleanup(func() { b.MustKill(t, s.Name) })
 	if _, err := b.Run(t.Context(), s); !errors.Is(err, errNoSlot) {
 		t.Fatalf("Run = %v, want the error from WaitForSlot", err)
 	}
 	b.wantRemoved(t, s.Name)
 	s.WaitForSlot = func() error { return b.Kill(t.Context(), previous.ID) }
-	b.run(t, s)
-	waitForHello(t, s.addr(), s.Name)
+	b.MustRun(t, s)
+	waitForHello(t, hostAddr(s), s.Name)
 }

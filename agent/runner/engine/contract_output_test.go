@@ -33,8 +33,8 @@ func (b *syncBuffer) String() string {
 
 func testLogsFollowAndTail(t *testing.T, b engineFixture) {
 	s := b.spec(t)
-	c := b.run(t, s)
-	waitForHello(t, s.addr(), s.Name)
+	c := b.MustRun(t, s)
+	waitForHello(t, hostAddr(s), s.Name)
 	var all, tail syncBuffer
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -50,7 +50,7 @@ func testLogsFollowAndTail(t *testing.T, b engineFixture) {
 	testutil.WaitFor(t, "the lines so far", func() bool {
 		return strings.Contains(all.String(), "line 1") && strings.Contains(tail.String(), "line 2")
 	})
-	if _, err := httpGet(s.addr(), "/log?line=next"); err != nil {
+	if _, err := httpGet(hostAddr(s), "/log?line=next"); err != nil {
 		t.Fatal(err)
 	}
 	testutil.WaitFor(t, "the line that follows", func() bool {
@@ -72,8 +72,8 @@ func testLifecycleEvents(t *testing.T, b engineFixture) {
 	ctx, cancel := context.WithCancel(t.Context())
 	start := time.Now()
 	events := b.Events(ctx, map[string]string{"case": t.Name()})
-	c := b.run(t, s)
-	waitForHello(t, s.addr(), s.Name)
+	c := b.MustRun(t, s)
+	waitForHello(t, hostAddr(s), s.Name)
 	if _, err := b.Inspect(ctx, c.ID); err != nil {
 		t.Fatal(err)
 	}
@@ -96,7 +96,7 @@ func testLifecycleEvents(t *testing.T, b engineFixture) {
 		}
 	}
 	await("start")
-	b.pause(t, c)
+	b.PauseExternally(t, c)
 	await("pause")
 	b.killExternally(t, c)
 	await("die")
@@ -130,9 +130,9 @@ func testVolume(t *testing.T, b engineFixture) {
 	if os.Geteuid() == 0 {
 		s.User = "10001:10001"
 	}
-	b.run(t, s)
-	waitForHello(t, s.addr(), s.Name)
-	if _, err := httpGet(s.addr(), "/write"); err != nil {
+	b.MustRun(t, s)
+	waitForHello(t, hostAddr(s), s.Name)
+	if _, err := httpGet(hostAddr(s), "/write"); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := os.ReadFile(filepath.Join(dir, "volume", "written")); err != nil || string(got) != "by "+s.Name {

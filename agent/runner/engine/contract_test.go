@@ -43,14 +43,15 @@ type engineUnderTest interface {
 // engineFixture is an engine under test, with ways to change its containers externally.
 type engineFixture struct {
 	engineUnderTest
-	image          string
-	programPath    string // path of the test service's executable inside its containers
-	pause          func(t *testing.T, c Container)
-	killExternally func(t *testing.T, c Container) // sends SIGKILL, bypassing the engine
-	createOnly     func(t *testing.T, s Spec)      // leaves s in state created
+	image           string
+	programPath     string // path of the test service's executable inside its containers
+	PauseExternally func(t *testing.T, c Container)
+	killExternally  func(t *testing.T, c Container) // sends SIGKILL, bypassing the engine
+	createOnly      func(t *testing.T, s Spec)      // leaves s in state created
 }
 
-func TestContract(t *testing.T) {
+// runContract runs the tests that every engine must pass.
+func runContract(t *testing.T, b engineFixture) {
 	cases := []struct {
 		name string
 		run  func(t *testing.T, b engineFixture)
@@ -85,17 +86,8 @@ func TestContract(t *testing.T) {
 		{"RunWaitsForSlot", testRunWaitsForSlot},
 		{"StartWhenPortFree", testStartWhenPortFree},
 	}
-	fixtures := []struct {
-		name string
-		make func(t *testing.T) engineFixture
-	}{{"docker", dockerFixture}, {"process", processFixture}}
-	for _, e := range fixtures {
-		t.Run(e.name, func(t *testing.T) {
-			b := e.make(t)
-			for _, c := range cases {
-				t.Run(c.name, func(t *testing.T) { c.run(t, b) })
-			}
-		})
+	for _, c := range cases {
+		t.Run(c.name, func(t *testing.T) { c.run(t, b) })
 	}
 }
 
@@ -103,25 +95,25 @@ func TestContract(t *testing.T) {
 // when the test ends.
 func (f engineFixture) spec(t *testing.T, env ...string) Spec {
 	t.Helper()
-	name := "orch-engine-" + service.run + "-" + strings.ToLower(filepath.Base(t.Name()))
+	name := "orch-engine-" + service.RunID + "-" + strings.ToLower(filepath.Base(t.Name()))
 	s := Spec{
 		Name: name, Image: f.image, Env: append([]string{"WHO=" + name}, env...),
-		Labels: map[string]string{"orch.test": service.run, "case": t.Name()},
+		Labels: map[string]string{"orch.test": service.RunID, "case": t.Name()},
 		HostIP: service.addr, HostPort: testutil.ReservePort(), ContainerPort: 8000,
 		MemoryBytes: 64 << 20, NanoCPUs: 1e9, PidsLimit: 64,
 	}
-	t.Cleanup(func() { f.kill(t, s.Name) })
+	t.Cleanup(func() { f.MustKill(t, s.Name) })
 	return s
 }
 
-func (f engineFixture) kill(t *testing.T, id string) {
+func (f engineFixture) MustKill(t *testing.T, id string) {
 	if err := f.Kill(context.WithoutCancel(t.Context()), id); err != nil {
 		t.Error(err)
 	}
 }
 
-// stop stops a container. It fails the test instead of waiting for a grace period of an hour.
-func (f engineFixture) stop(t *testing.T, id string, grace time.Duration) {
+// MustStop stops a container. It fails the test instead of waiting for a grace period of an hour.
+func (f engineFixture) MustStop(t *testing.T, id string, grace time.Duration) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -130,7 +122,7 @@ func (f engineFixture) stop(t *testing.T, id string, grace time.Duration) {
 	}
 }
 
-func (f engineFixture) run(t *testing.T, s Spec) Container {
+func (f engineFixture) MustRun(t *testing.T, s Spec) Container {
 	t.Helper()
 	c, err := f.Run(t.Context(), s)
 	if err != nil {
@@ -162,7 +154,8 @@ func waitForHello(t *testing.T, addr, name string) {
 	})
 }
 
-func (s Spec) addr() string { return net.JoinHostPort(s.HostIP, fmt.Sprint(s.HostPort)) }
+// hostAddr returns the address at which a spec is published.
+func hostAddr(s Spec) string { return net.JoinHostPort(s.HostIP, fmt.Sprint(s.HostPort)) }
 
 func (f engineFixture) state(t *testing.T, id string) string {
 	t.Helper()

@@ -18,8 +18,8 @@ func testVolumeUsers(t *testing.T, b engineFixture) {
 	dir := filepath.Join(parent, "data")
 	s := b.spec(t)
 	s.Mounts, s.User = []Mount{{Source: dir, Target: "/data"}}, fmt.Sprint(os.Getuid())
-	c := b.run(t, s)
-	waitForHello(t, s.addr(), s.Name)
+	c := b.MustRun(t, s)
+	waitForHello(t, hostAddr(s), s.Name)
 	check := func(labels map[string]string, dir string, want ...VolumeUser) error {
 		if got, err := b.VolumeUsers(t.Context(), labels, []string{dir}); err != nil || !slices.Equal(got, want) {
 			return fmt.Errorf("VolumeUsers(%v, %s) = %v, %v; want %v", labels, dir, got, err, want)

@@ -55,7 +55,7 @@ func TestAdoptionCopiesEveryKindOfFile(t *testing.T) {
 		os.Symlink("/etc/passwd", in("absolute")), os.Symlink("../../../outside", in("upward")), os.Symlink("missing", in("dangling")),
 	)
 	want := describeTree(t, source)
-	b.kill(t, c.ID)
+	b.MustKill(t, c.ID)
 	if got := describeTree(t, b.path("data")); !maps.Equal(got, want) {
 		t.Errorf("the copy has\n%q\nwant\n%q", got, want)
 	}

@@ -45,9 +45,9 @@ func wantDockerVolume(t *testing.T, name string, want bool) {
 func TestAnonymousVolumesAreAdopted(t *testing.T) {
 	b := newVolumeFixture(t, "USER app", "VOLUME /store/data")
 	stops := map[string]func(t *testing.T, c Container){
-		"kill":   func(t *testing.T, c Container) { b.kill(t, c.ID) },
+		"kill":   func(t *testing.T, c Container) { b.MustKill(t, c.ID) },
 		"stop":   func(t *testing.T, c Container) { mustAll(t, b.Stop(t.Context(), c.ID, time.Minute)) },
-		"paused": func(t *testing.T, c Container) { b.pause(t, c); b.kill(t, c.ID) },
+		"paused": func(t *testing.T, c Container) { b.PauseExternally(t, c); b.MustKill(t, c.ID) },
 		"crash":  b.killExternally, // Run removes it
 	}
 	for kind, target := range map[string]string{"nested": "/store", "other": ""} {
@@ -84,7 +84,7 @@ func TestAdoptionOutlastsItsCallerAndHappensOnce(t *testing.T) {
 	mustAll(t, b.d.AdoptVolumes(t.Context(), c.ID))
 	wantOnHost(t, b.path("data", "seed"), "nested")
 	mustAll(t, os.RemoveAll(b.path())) // moved to another node
-	b.kill(t, c.ID)
+	b.MustKill(t, c.ID)
 	wantEntries(t, b.dir, adoptedDir)
 	wantDockerVolume(t, anonymous, false)
 
@@ -118,7 +118,7 @@ func TestAdoptionOverwritesNothing(t *testing.T) {
 			anonymous := anonymousVolume(t, c, "/store/data/deep")
 			b.killExternally(t, c)
 			mustAll(t, occupy())
-			b.kill(t, c.ID)
+			b.MustKill(t, c.ID)
 			wantDockerVolume(t, anonymous, true)
 			wantEntries(t, outside)
 			if name == "data" {
@@ -152,7 +152,7 @@ func TestStandInKeepsAdoptionTargetFree(t *testing.T) {
 	b.serve(t, standIn)
 	writeInContainer(t, standIn, "/store/data/note", "stand-in")
 	wantInContainer(t, old, "/store/data/note", "real")
-	b.kill(t, c.ID)
+	b.MustKill(t, c.ID)
 	b.serve(t, old)
 	wantInContainer(t, old, "/store/data/note", "real")
 }
@@ -163,9 +163,9 @@ func TestAdoptionLeavesRunningNeighbourAlone(t *testing.T) {
 	anonymous := anonymousVolume(t, b.serveAsEarlierRelease(t, first), "/store/data")
 	b.serveAsEarlierRelease(t, last)
 	writeInContainer(t, last, "/store/data/note", "last")
-	b.kill(t, first.Name)
+	b.MustKill(t, first.Name)
 	wantInContainer(t, last, "/store/data/note", "last")
 	wantDockerVolume(t, anonymous, true)
-	b.kill(t, last.Name)
+	b.MustKill(t, last.Name)
 	wantOnHost(t, b.path("data", "note"), "last")
 }

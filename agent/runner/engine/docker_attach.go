@@ -21,7 +21,7 @@ func (d *Docker) Attach(ctx context.Context, id string, s Session) (code int, er
 	return code, err
 }
 
-func (s *Session) execOptions() container.ExecOptions {
+func execOptions(s *Session) container.ExecOptions {
 	o := container.ExecOptions{Cmd: s.Command, User: s.User, Tty: s.Terminal, AttachStdin: s.In != nil, AttachStdout: true, AttachStderr: true}
 	if s.Terminal && s.Size != (Size{}) {
 		o.ConsoleSize = &[2]uint{s.Size.Height, s.Size.Width}
@@ -31,12 +31,12 @@ func (s *Session) execOptions() container.ExecOptions {
 
 // startExec starts a command and copies its input and output until it closes its output or ctx is
 // done.
-func (s *Session) startExec(ctx context.Context, cli *client.Client, id string) error {
-	r, err := cli.ContainerExecAttach(ctx, id, container.ExecAttachOptions{Tty: s.Terminal, ConsoleSize: s.execOptions().ConsoleSize})
+func startExec(s *Session, ctx context.Context, cli *client.Client, id string) error {
+	r, err := cli.ContainerExecAttach(ctx, id, container.ExecAttachOptions{Tty: s.Terminal, ConsoleSize: execOptions(s).ConsoleSize})
 	if err != nil {
 		return err
 	}
-	return s.copyStreams(ctx, r, func(ctx context.Context, size container.ResizeOptions) error {
+	return copyStreams(s, ctx, r, func(ctx context.Context, size container.ResizeOptions) error {
 		return cli.ContainerExecResize(ctx, id, size)
 	})
 }
@@ -44,7 +44,7 @@ func (s *Session) startExec(ctx context.Context, cli *client.Client, id string) 
 // copyStreams copies input and output until the other side closes its output, a stream fails or ctx
 // is done. The connection is closed only when ctx is done. The command would see that as the end of
 // its input, so the caller kills it first.
-func (s *Session) copyStreams(ctx context.Context, r types.HijackedResponse,
+func copyStreams(s *Session, ctx context.Context, r types.HijackedResponse,
 	resize func(context.Context, container.ResizeOptions) error) (err error) {
 	context.AfterFunc(ctx, r.Close)
 	var resizing sync.WaitGroup
@@ -77,7 +77,7 @@ func (s *Session) copyStreams(ctx context.Context, r types.HijackedResponse,
 		}()
 	}
 
-	go func() { copied <- s.copyOutput(r.Reader) }()
+	go func() { copied <- copyOutput(s, r.Reader) }()
 	select {
 	case err = <-copied:
 	case err = <-inputFailed:
@@ -95,7 +95,7 @@ func (s *Session) copyStreams(ctx context.Context, r types.HijackedResponse,
 
 var errStreamFailed = errors.New("input or output stream failed")
 
-func (s *Session) copyOutput(from io.Reader) (err error) {
+func copyOutput(s *Session, from io.Reader) (err error) {
 	if s.Terminal {
 		_, err = io.Copy(s.Out, from)
 		return err

@@ -17,7 +17,7 @@ func TestOptionsOfComposeServices(t *testing.T) {
 	s.Writable, s.ImageTmp, s.AllowSetuid, s.MemoryBytes, s.SwapBytes, s.User = true, true, true, 64<<20, 32<<20, "1000"
 	s.Tmpfs, s.TmpfsOptions = []string{"/a", "/b"}, map[string]string{"/a": "rw", "/b": "size=3m,exec,mode=700,uid=1000"}
 	s.Groups, s.Sysctls, s.Hosts = []string{"44"}, map[string]string{"net.core.somaxconn": "777"}, []string{"node:host-gateway"}
-	c := b.run(t, s)
+	c := b.MustRun(t, s)
 	for script, want := range map[string]string{
 		`grep -c ' /tmp ' /proc/mounts`:                                 "0",
 		`grep ' /a ' /proc/mounts | grep noexec | grep -vc size=65536k`: "1",
@@ -45,7 +45,7 @@ func TestContainerWithTerminalHasLogs(t *testing.T) {
 	shared := withShell(t, &s)
 	s.TTY, s.StdinOpen = true, true
 	s.Entrypoint = []string{"sh", "-c", "test -t 0 && echo terminal; read line; : > /shared/closed"}
-	c := b.run(t, s)
+	c := b.MustRun(t, s)
 	testutil.WaitFor(t, "the output", func() bool {
 		var out strings.Builder
 		mustAll(t, d.Logs(t.Context(), c.ID, Output{}, &out))
@@ -61,7 +61,7 @@ func TestEmptyEntrypointKeepsImageCommandAndHealthCheckIsFound(t *testing.T) {
 	d, s := b.d, b.rowSpec(t, "1", "")
 	withShell(t, &s)
 	s.Entrypoint, s.Command = []string{""}, []string{}
-	c := b.run(t, s)
+	c := b.MustRun(t, s)
 	if got := processesIn(t, d, c.ID); got != "(sleep)" {
 		t.Errorf("processes = %s, want the image's command", got)
 	}
@@ -77,7 +77,7 @@ func TestTmpfsKeepsItsOptionsInsideVolume(t *testing.T) {
 	s := b.rowSpec(t, "1", "/store")
 	withShell(t, &s)
 	s.User, s.Tmpfs, s.TmpfsOptions = "app", []string{"/store/cache"}, map[string]string{"/store/cache": "size=3m"}
-	got, err := b.d.Exec(t.Context(), b.run(t, s).ID, []string{"sh", "-c", "df -k --output=size /store/cache | tail -1"})
+	got, err := b.d.Exec(t.Context(), b.MustRun(t, s).ID, []string{"sh", "-c", "df -k --output=size /store/cache | tail -1"})
 	if err != nil || strings.TrimSpace(got.Output) != "3072" {
 		t.Errorf("size = %q, %v; want 3072 KiB", got.Output, err)
 	}

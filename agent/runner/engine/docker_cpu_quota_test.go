@@ -46,8 +46,8 @@ func TestEngineWithoutCPUQuota(t *testing.T) {
 	}
 
 	s.NanoCPUs = int64(appspec.Spec{}.WithDefaults().Resources.CPUs * 1e9)
-	c := b.run(t, s)
-	waitForHello(t, s.addr(), s.Name)
+	c := b.MustRun(t, s)
+	waitForHello(t, hostAddr(s), s.Name)
 	if got := dockerCLI(t, "inspect", "-f", "{{.HostConfig.Memory}} {{.HostConfig.PidsLimit}}", c.ID); got != "67108864 64" {
 		t.Errorf("memory and pids limits = %s, want them kept", got)
 	}

@@ -37,10 +37,10 @@ func (d *Docker) runExec(ctx context.Context, id string, s Session) (code int, k
 	cli := d.api()
 	s.Out = &startFailureWriter{session: s}
 
-	created, err := d.createExec(ctx, id, s.execOptions())
+	created, err := d.createExec(ctx, id, execOptions(&s))
 	if errdefs.IsInvalidArgument(err) { // newer releases of Docker look up the user here, and older ones at the start
-		if reason := s.explainMissingAccount(err.Error()); reason != "" {
-			fmt.Fprint(s.Err, reason, s.lineEnd())
+		if reason := explainMissingAccount(&s, err.Error()); reason != "" {
+			fmt.Fprint(s.Err, reason, lineEnd(&s))
 			return exitCodeNotStarted, false, nil
 		}
 	}
@@ -54,7 +54,7 @@ func (d *Docker) runExec(ctx context.Context, id string, s Session) (code int, k
 	defer detach()
 
 	streamDone := make(chan error, 1) // buffered, so that a hung engine blocks only the goroutine
-	go func() { streamDone <- s.startExec(attachCtx, cli, created.ID) }()
+	go func() { streamDone <- startExec(&s, attachCtx, cli, created.ID) }()
 
 	select {
 	case err = <-streamDone:

@@ -46,7 +46,7 @@ func TestKilledCommandLeavesNoOrphans(t *testing.T) {
 	shared := withShell(t, &s)
 	const script = "sleep 600 | sh -c 'sleep 601 | sleep 602; true'\n: > /shared/went-on\nmv /shared/script /shared/went-on\n"
 	mustAll(t, os.WriteFile(filepath.Join(shared, "script"), []byte(script), 0o644))
-	c := b.run(t, s)
+	c := b.MustRun(t, s)
 	for name, session := range map[string]Session{
 		"sh -c":               {Command: []string{"sh", "-c", script}},
 		"sh script":           {Command: []string{"sh", "/shared/script"}},
@@ -77,7 +77,7 @@ func TestInterruptedInputIsNotSeenAsEOF(t *testing.T) {
 	s := b.spec(t)
 	s.Init = true
 	shared := withShell(t, &s)
-	c := b.run(t, s)
+	c := b.MustRun(t, s)
 	command := []string{"sh", "-c", "cat > /shared/part && : > /shared/complete"}
 	once := s
 	once.Name, once.Unpublished, once.Entrypoint = s.Name+"-once", true, command

@@ -13,7 +13,7 @@ func TestPinnedImageCannotBeRemoved(t *testing.T) {
 	s := b.rowSpec(t, "1", "/store")
 	id := dockerCLI(t, "inspect", "-f", "{{.Id}}", s.Image)
 
-	t.Cleanup(func() { b.kill(t, s.Name) })
+	t.Cleanup(func() { b.MustKill(t, s.Name) })
 	mustAll(t, b.d.PinImage(t.Context(), s.Name, id, s.Labels))
 
 	if got := dockerCLI(t, "inspect", "-f", "{{.State.Status}} {{len .Mounts}}", s.Name); got != "created 0" {

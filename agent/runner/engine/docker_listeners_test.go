@@ -113,7 +113,7 @@ func TestDockerFindsTheListenerOfAContainer(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := dockerFixture(t)
 			d := f.engineUnderTest.(*Docker)
-			c := f.run(t, f.spec(t, "ACTS_LISTEN="+x.listen))
+			c := f.MustRun(t, f.spec(t, "ACTS_LISTEN="+x.listen))
 
 			process, visible := d.findMainProcess(t.Context(), c.Name)
 			if !visible {
@@ -134,7 +134,7 @@ func TestDockerFindsTheListenerOfAContainer(t *testing.T) {
 
 func TestRepeatedChecksDoNotQueryTheEngine(t *testing.T) {
 	f := dockerFixture(t)
-	c := f.run(t, f.spec(t))
+	c := f.MustRun(t, f.spec(t))
 
 	forwarder := newSocketForwarder(t)
 	forwarder.listen(t, forwarder.forward)

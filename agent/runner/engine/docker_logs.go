@@ -17,8 +17,6 @@ import (
 )
 
 const (
-	// MaxLogLine is the most bytes of text in a line of a log. A longer one continues in the next line.
-	MaxLogLine = 1 << 20
 	// Docker stores a long line in pieces. Each has the time of the first, and only the last has a newline.
 	logPieceSize  = 16 << 10
 	logTimeLayout = "2006-01-02T15:04:05.000000000Z "

@@ -25,7 +25,7 @@ func runScriptedLog(t *testing.T, terminal bool, script string) scriptedLog {
 	shared := withShell(t, &s)
 	s.TTY, s.Entrypoint = terminal, []string{"sh", "-c", `a() { head -c $1 /dev/zero | tr '\0' a; }
 		await() { until [ -e /shared/$1 ]; do sleep 0.05; done; }; await start; ` + script}
-	l := scriptedLog{t, d, b.run(t, s).ID, shared}
+	l := scriptedLog{t, d, b.MustRun(t, s).ID, shared}
 	l.release("start")
 	return l
 }

@@ -58,7 +58,7 @@ func (d *Docker) runOnce(ctx context.Context, s Spec) (code int, err error) {
 		}
 		if errdefs.IsInvalidArgument(err) && !errors.Is(err, errNoInit) { // the program is missing or not executable
 			program := append(slices.Concat(s.Entrypoint, s.Command), "")[0]
-			fmt.Fprint(s.Attach.Err, cmp.Or(s.Attach.explainStartFailure(program, err.Error()), err.Error()), s.Attach.lineEnd())
+			fmt.Fprint(s.Attach.Err, cmp.Or(explainStartFailure(s.Attach, program, err.Error()), err.Error()), lineEnd(s.Attach))
 			return exitCodeNotStarted, nil
 		}
 		return 0, fmt.Errorf("run %s: %w", s.Name, err)
@@ -66,7 +66,7 @@ func (d *Docker) runOnce(ctx context.Context, s Spec) (code int, err error) {
 
 	copied := make(chan error, 1)
 	copying.Go(func() {
-		copied <- s.Attach.copyStreams(attachCtx, r, func(ctx context.Context, size container.ResizeOptions) error {
+		copied <- copyStreams(s.Attach, attachCtx, r, func(ctx context.Context, size container.ResizeOptions) error {
 			return cli.ContainerResize(ctx, id, size)
 		})
 	})

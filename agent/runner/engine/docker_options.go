@@ -45,7 +45,7 @@ func (d *Docker) dropInit(s *Spec, err error) (dropped bool) {
 }
 
 // memoryAndSwap returns Docker's MemorySwap, which limits the sum of the two.
-func (s Spec) memoryAndSwap() int64 {
+func memoryAndSwap(s Spec) int64 {
 	switch {
 	case s.MemoryBytes == 0:
 		return 0

@@ -24,7 +24,7 @@ func TestContainerOptions(t *testing.T) {
 	s.Hostname, s.Init, s.ShmBytes, s.Ulimits = "db-1", true, 3<<20, map[string]Ulimit{"cpu": {Soft: 500, Hard: 600}}
 	probe := []string{"sh", "-c", `echo $(uname -n) $(cat /proc/1/comm) $(ulimit -St) $(ulimit -Ht) $(df -k --output=size /dev/shm | tail -1)`}
 	const want = "db-1 docker-init 500 600 3072"
-	if got, err := d.Exec(t.Context(), b.run(t, s).ID, probe); err != nil || got.Output != want {
+	if got, err := d.Exec(t.Context(), b.MustRun(t, s).ID, probe); err != nil || got.Output != want {
 		t.Errorf("in a service's container: %q, %v; want %q", got.Output, err, want)
 	}
 	var out strings.Builder
@@ -41,7 +41,7 @@ func TestInitForwardsTheStopSignalToAnotherUser(t *testing.T) {
 	s.Init, s.Capabilities = true, []string{"SETUID"}
 	s.Entrypoint = []string{"setpriv", "--reuid=1000", "sh", "-c",
 		"trap ': > /shared/stopped; exit' TERM; : > /shared/started; sleep 600 & wait"}
-	c := b.run(t, s)
+	c := b.MustRun(t, s)
 	testutil.WaitFor(t, "the program's start", func() bool { return !isMissing(filepath.Join(shared, "started")) })
 	mustAll(t, d.Stop(t.Context(), c.ID, time.Minute))
 	wantEntries(t, shared, "started", "stopped")
@@ -117,7 +117,7 @@ func TestFailedCommandNamesTheProcessLimit(t *testing.T) {
 	s := b.spec(t)
 	withShell(t, &s)
 	s.PidsLimit = 32
-	c := b.run(t, s)
+	c := b.MustRun(t, s)
 	got, err := d.Exec(t.Context(), c.ID, []string{"sh", "-c", "while :; do sleep 600 >/dev/null 2>&1 & done"})
 	if err != nil || !strings.Contains(got.Output, "of the 32 processes that resources.pids allows") {
 		t.Errorf("Exec() = %+v, %v; want the limit named", got, err)

@@ -17,7 +17,7 @@ func TestPauseWhileACommandStarts(t *testing.T) {
 	b, d := dockerFixture(t), newTestDocker(t)
 	s := b.spec(t)
 	withShell(t, &s)
-	c := b.run(t, s)
+	c := b.MustRun(t, s)
 	// A command that is never started must not keep the container from being paused.
 	mustAll(t, d.connect(t.Context()))
 	_, err := d.api().ContainerExecCreate(t.Context(), c.ID, container.ExecOptions{Cmd: []string{"true"}, AttachStdout: true})

@@ -24,7 +24,7 @@ var errStartedEarly = errors.New("started before Docker had released the port")
 // its port is free.
 func (d *Docker) startInSlot(ctx context.Context, id string, s Spec) error {
 	slotFree := make(chan error, 1)
-	go func() { slotFree <- s.waitForSlot() }()
+	go func() { slotFree <- s.AwaitSlot() }()
 
 	var poll <-chan time.Time
 	if s.StartWhenPortFree {

@@ -18,11 +18,11 @@ import (
 func runWithReplacement(t *testing.T, b engineFixture) (Container, Spec) {
 	t.Helper()
 	s := b.spec(t)
-	old := b.run(t, s)
-	waitForHello(t, s.addr(), s.Name)
+	old := b.MustRun(t, s)
+	waitForHello(t, hostAddr(s), s.Name)
 	s.Name, s.StartWhenPortFree = s.Name+"-next", true
 	s.Env = []string{"WHO=" + s.Name}
-	t.Cleanup(func() { b.kill(t, s.Name) })
+	t.Cleanup(func() { b.MustKill(t, s.Name) })
 	return old, s
 }
 
@@ -55,8 +55,8 @@ func TestReplacementStartsWhenPortIsFree(t *testing.T) {
 		_, err := waitForStartAttempt(ctx, b, s.Name)
 		return err
 	}
-	b.run(t, s)
-	waitForHello(t, s.addr(), s.Name)
+	b.MustRun(t, s)
+	waitForHello(t, hostAddr(s), s.Name)
 }
 
 // The replacement does not start early even if nothing listens on the old container's port.
@@ -74,10 +74,10 @@ func TestReplacementNeverOverlapsOldContainer(t *testing.T) {
 		}
 		return b.Kill(ctx, old.ID)
 	}
-	if now := b.run(t, s); early.State != stateCreated || now.ID == early.ID {
+	if now := b.MustRun(t, s); early.State != stateCreated || now.ID == early.ID {
 		t.Errorf("replacement was %+v while the old container ran and is now %+v, want it unstarted and then recreated", early, now)
 	}
-	waitForHello(t, s.addr(), s.Name)
+	waitForHello(t, hostAddr(s), s.Name)
 }
 
 // killProxy kills the docker-proxy process that listens on a spec's port.

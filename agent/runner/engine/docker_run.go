@@ -180,7 +180,7 @@ func (d *Docker) create(ctx context.Context, p containerPlan) (string, error) {
 			"max-size": s.LogMaxSize, "max-file": strconv.Itoa(s.LogMaxFiles),
 		}},
 		Resources: container.Resources{
-			Memory: s.MemoryBytes, MemorySwap: s.memoryAndSwap(),
+			Memory: s.MemoryBytes, MemorySwap: memoryAndSwap(s),
 			NanoCPUs: s.NanoCPUs, CPUShares: s.CPUShares, PidsLimit: &s.PidsLimit,
 		},
 	}

@@ -12,7 +12,7 @@ func TestSpareIsUsedOnlyForIdenticalSpec(t *testing.T) {
 	spare := func(t *testing.T, by *Docker, s Spec) string {
 		t.Helper()
 		name := s.Name + "-spare"
-		t.Cleanup(func() { b.kill(t, name) })
+		t.Cleanup(func() { b.MustKill(t, name) })
 		err := by.CreateSpare(t.Context(), name, s)
 		c, ierr := d.Inspect(t.Context(), name)
 		if err := errors.Join(err, ierr); err != nil || c.State != stateCreated {
@@ -26,24 +26,24 @@ func TestSpareIsUsedOnlyForIdenticalSpec(t *testing.T) {
 		id := spare(t, d, s)
 		b.wantRemoved(t, former)
 		s.WaitForSlot, s.StartWhenPortFree = func() error { return nil }, true
-		if c := b.run(t, s); c.ID != id || c.Name != s.Name {
+		if c := b.MustRun(t, s); c.ID != id || c.Name != s.Name {
 			t.Errorf("%+v runs, and the spare was %s", c, id)
 		}
-		b.kill(t, s.Name+"-spare")
-		waitForHello(t, s.addr(), s.Name)
+		b.MustKill(t, s.Name+"-spare")
+		waitForHello(t, hostAddr(s), s.Name)
 	})
 	t.Run("is not used for another spec", func(t *testing.T) {
 		s := b.spec(t)
 		spare(t, d, s)
 		s.Env = []string{"WHO=another"}
-		b.run(t, s)
-		waitForHello(t, s.addr(), "another")
+		b.MustRun(t, s)
+		waitForHello(t, hostAddr(s), "another")
 	})
 	t.Run("may be removed externally", func(t *testing.T) {
 		s := b.spec(t)
 		dockerCLI(t, "rm", spare(t, d, s))
-		b.run(t, s)
-		waitForHello(t, s.addr(), s.Name)
+		b.MustRun(t, s)
+		waitForHello(t, hostAddr(s), s.Name)
 	})
 	if len(d.spares.byName) > 0 {
 		t.Errorf("removed spares are still tracked: %v", d.spares.byName)

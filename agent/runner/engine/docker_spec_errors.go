@@ -7,15 +7,15 @@ import (
 
 // specError is an engine error caused by a key in the spec.
 type specError struct {
-	reason string
+	Advice string
 	err    error
 }
 
-func (e specError) Error() string { return e.reason + ": " + e.err.Error() }
+func (e specError) Error() string { return e.Advice + ": " + e.err.Error() }
 func (e specError) Unwrap() error { return e.err }
 
 // Reason returns what to change, without the engine's own message.
-func (e specError) Reason() string { return e.reason }
+func (e specError) Reason() string { return e.Advice }
 
 // missingAccount matches the text of moby/sys/user, which dockerd uses too.
 var missingAccount = regexp.MustCompile(`unable to find (user|group) ([^\s:]+)`)

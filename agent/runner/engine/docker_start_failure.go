@@ -22,18 +22,18 @@ var startFailureRE = regexp.MustCompile(`^(OCI runtime exec failed: |unable to f
 
 // explainStartFailure rewords Docker's error for a program or user that the container lacks. It
 // returns "" for any other text.
-func (s *Session) explainStartFailure(program, text string) string {
+func explainStartFailure(s *Session, program, text string) string {
 	if m := missingProgramRE.FindStringSubmatch(text); m != nil && m[1] == strconv.Quote(program) {
 		if strings.Contains(program, " ") {
 			return fmt.Sprintf("cannot run %s: %s; pass each argument separately, or use sh -c", m[1], m[2])
 		}
 		return fmt.Sprintf("cannot run %s: %s", m[1], m[2])
 	}
-	return s.explainMissingAccount(text)
+	return explainMissingAccount(s, text)
 }
 
 // explainMissingAccount is explainStartFailure for a user or group only.
-func (s *Session) explainMissingAccount(text string) string {
+func explainMissingAccount(s *Session, text string) string {
 	const unlisted = "cannot run as %s: the container has no %s %s; use one that exists, or a numeric ID"
 	if s.User == "" {
 		return ""
@@ -68,8 +68,8 @@ func (w *startFailureWriter) Write(b []byte) (int, error) {
 	if !w.started {
 		w.started = true
 		if text := string(b); startFailureRE.MatchString(text) {
-			if reason := w.session.explainStartFailure(w.session.Command[0], text); reason != "" {
-				_, err := io.WriteString(w.session.Err, reason+w.session.lineEnd())
+			if reason := explainStartFailure(&w.session, w.session.Command[0], text); reason != "" {
+				_, err := io.WriteString(w.session.Err, reason+lineEnd(&w.session))
 				return len(b), err
 			}
 		}
@@ -78,7 +78,7 @@ func (w *startFailureWriter) Write(b []byte) (int, error) {
 }
 
 // lineEnd returns what ends a line for the user, whose terminal is in raw mode if there is one.
-func (s *Session) lineEnd() string {
+func lineEnd(s *Session) string {
 	if s.Terminal {
 		return "\r\n"
 	}

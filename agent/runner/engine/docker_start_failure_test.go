@@ -14,7 +14,7 @@ func TestExecAsAnAccountThatIsNotListed(t *testing.T) {
 	s := b.spec(t)
 	s.Writable = true
 	withShell(t, &s)
-	c := b.run(t, s)
+	c := b.MustRun(t, s)
 	etc := t.TempDir()
 	failOn(t, os.WriteFile(filepath.Join(etc, "passwd"), []byte("ann:x:7:8::/:/bin/sh\n"), 0o644))
 	failOn(t, os.WriteFile(filepath.Join(etc, "group"), []byte("staff:x:8:\n"), 0o644))
@@ -35,7 +35,7 @@ func TestCommandRunsAsItsUserOrSaysWhyNot(t *testing.T) {
 	b, d := dockerFixture(t), newTestDocker(t)
 	s := b.spec(t)
 	withShell(t, &s)
-	c := b.run(t, s)
+	c := b.MustRun(t, s)
 	for _, tc := range []struct {
 		user, program, stdout, stderr string
 	}{

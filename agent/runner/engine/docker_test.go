@@ -19,8 +19,8 @@ import (
 func dockerFixture(t *testing.T) engineFixture {
 	return engineFixture{
 		engineUnderTest: newTestDocker(t), image: service.image, programPath: "/served",
-		pause:          func(t *testing.T, c Container) { dockerCLI(t, "pause", c.ID) },
-		killExternally: func(t *testing.T, c Container) { dockerCLI(t, "kill", c.ID) },
+		PauseExternally: func(t *testing.T, c Container) { dockerCLI(t, "pause", c.ID) },
+		killExternally:  func(t *testing.T, c Container) { dockerCLI(t, "kill", c.ID) },
 		createOnly: func(t *testing.T, s Spec) {
 			args := []string{"create", "--name", s.Name}
 			for k, v := range s.Labels {
@@ -29,6 +29,10 @@ func dockerFixture(t *testing.T) engineFixture {
 			dockerCLI(t, append(args, s.Image)...)
 		},
 	}
+}
+
+func TestContract(t *testing.T) {
+	t.Run("docker", func(t *testing.T) { runContract(t, dockerFixture(t)) })
 }
 
 // dialEngine connects to the engine under test, which DOCKER_HOST may name.
@@ -163,7 +167,7 @@ func TestDockerEventsReopen(t *testing.T) {
 		}
 	}
 	events := d.Events(t.Context(), map[string]string{"case": t.Name()})
-	c := b.run(t, s)
+	c := b.MustRun(t, s)
 	if e := next(events); e.Kind != "start" || e.ID != c.ID {
 		t.Fatalf("the first event is %+v", e)
 	}
@@ -271,7 +275,7 @@ func TestDockerHardening(t *testing.T) {
 	b := dockerFixture(t)
 	s := b.spec(t)
 	s.PidsLimit = 0
-	c := b.run(t, s)
+	c := b.MustRun(t, s)
 	for field, want := range map[string]string{
 		"{{.HostConfig.RestartPolicy.Name}}":    "no",
 		"{{.HostConfig.CapDrop}}":               "[ALL]",
@@ -283,7 +287,7 @@ func TestDockerHardening(t *testing.T) {
 		"{{.HostConfig.NanoCpus}}":              "1000000000",
 		"{{json .HostConfig.Tmpfs}}":            `{"/tmp":"` + tmpfsOptions + `"}`,
 		"{{json .HostConfig.LogConfig.Config}}": `{"max-file":"2","max-size":"10m"}`,
-		"{{json .HostConfig.PortBindings}}":     `{"8000/tcp":[{"HostIp":"` + s.HostIP + `","HostPort":"` + strings.TrimPrefix(s.addr(), s.HostIP+":") + `"}]}`,
+		"{{json .HostConfig.PortBindings}}":     `{"8000/tcp":[{"HostIp":"` + s.HostIP + `","HostPort":"` + strings.TrimPrefix(hostAddr(s), s.HostIP+":") + `"}]}`,
 	} {
 		if got := dockerCLI(t, "inspect", "-f", field, c.ID); got != want {
 			t.Errorf("%s is %s, want %s", field, got, want)
@@ -297,9 +301,9 @@ func TestDockerContainerOptions(t *testing.T) {
 	s := b.spec(t, "DATA=/run/app")
 	s.Entrypoint, s.WorkingDir, s.StopSignal = []string{"/served"}, "/srv", "SIGINT"
 	s.Tmpfs, s.Capabilities = []string{"/run/app"}, []string{"CHOWN"}
-	c := b.run(t, s)
-	waitForHello(t, s.addr(), s.Name)
-	if _, err := httpGet(s.addr(), "/write"); err != nil {
+	c := b.MustRun(t, s)
+	waitForHello(t, hostAddr(s), s.Name)
+	if _, err := httpGet(hostAddr(s), "/write"); err != nil {
 		t.Errorf("write to its tmpfs: %v", err)
 	}
 	for field, want := range map[string]string{
@@ -313,18 +317,18 @@ func TestDockerContainerOptions(t *testing.T) {
 			t.Errorf("%s is %s, want %s", field, got, want)
 		}
 	}
-	b.kill(t, s.Name)
+	b.MustKill(t, s.Name)
 	s.Env, s.Tmpfs = []string{"WHO=" + s.Name, "DATA=/"}, nil
-	b.run(t, s)
-	waitForHello(t, s.addr(), s.Name)
-	if _, err := httpGet(s.addr(), "/write"); err == nil || !strings.Contains(err.Error(), "read-only") {
+	b.MustRun(t, s)
+	waitForHello(t, hostAddr(s), s.Name)
+	if _, err := httpGet(hostAddr(s), "/write"); err == nil || !strings.Contains(err.Error(), "read-only") {
 		t.Errorf("write to its image: %v", err)
 	}
-	b.kill(t, s.Name)
+	b.MustKill(t, s.Name)
 	s.Writable = true
-	b.run(t, s)
-	waitForHello(t, s.addr(), s.Name)
-	if _, err := httpGet(s.addr(), "/write"); err != nil {
+	b.MustRun(t, s)
+	waitForHello(t, hostAddr(s), s.Name)
+	if _, err := httpGet(hostAddr(s), "/write"); err != nil {
 		t.Errorf("write with a writable root: %v", err)
 	}
 }
@@ -338,9 +342,9 @@ func TestDockerFileIsMountedReadOnly(t *testing.T) {
 	}
 	s := b.spec(t, "DATA=/etc/app")
 	s.Mounts = []Mount{{Source: source, Target: "/etc/app/written", ReadOnly: true}}
-	c := b.run(t, s)
-	waitForHello(t, s.addr(), s.Name)
-	if _, err := httpGet(s.addr(), "/write"); err == nil || !strings.Contains(err.Error(), "read-only") {
+	c := b.MustRun(t, s)
+	waitForHello(t, hostAddr(s), s.Name)
+	if _, err := httpGet(hostAddr(s), "/write"); err == nil || !strings.Contains(err.Error(), "read-only") {
 		t.Errorf("write to it: %v", err)
 	}
 	dockerCLI(t, "cp", c.ID+":/etc/app/written", got)
@@ -352,9 +356,9 @@ func TestDockerFileIsMountedReadOnly(t *testing.T) {
 func TestDockerOutOfMemory(t *testing.T) {
 	b := dockerFixture(t)
 	s := b.spec(t)
-	c := b.run(t, s)
-	waitForHello(t, s.addr(), s.Name)
-	if _, err := httpGet(s.addr(), "/grow"); err == nil {
+	c := b.MustRun(t, s)
+	waitForHello(t, hostAddr(s), s.Name)
+	if _, err := httpGet(hostAddr(s), "/grow"); err == nil {
 		t.Fatal("a container of 64 MiB took 1 GiB")
 	}
 	testutil.WaitFor(t, "out of memory", func() bool { // Docker may learn of the OOM kill after the exit
@@ -378,7 +382,7 @@ func TestFailedStartLeavesNoContainer(t *testing.T) {
 func TestOtherExposedPortsAreReported(t *testing.T) {
 	b := dockerFixture(t)
 	s := b.spec(t)
-	c := b.run(t, s)
+	c := b.MustRun(t, s)
 	if c.Exposes != "81" {
 		t.Errorf("exposes %q, want 81", c.Exposes)
 	}

@@ -88,7 +88,7 @@ func (f volumeFixture) rowSpec(t *testing.T, row, target string) Spec {
 	if target != "" {
 		s.Mounts = []Mount{{Source: f.path(), Target: target}}
 	}
-	t.Cleanup(func() { f.kill(t, s.Name) })
+	t.Cleanup(func() { f.MustKill(t, s.Name) })
 	return s
 }
 
@@ -99,14 +99,14 @@ func (f volumeFixture) path(below ...string) string {
 
 func (f volumeFixture) serve(t *testing.T, s Spec) Container {
 	t.Helper()
-	c := f.run(t, s)
-	waitForHello(t, s.addr(), strings.TrimPrefix(s.Env[0], "WHO="))
+	c := f.MustRun(t, s)
+	waitForHello(t, hostAddr(s), strings.TrimPrefix(s.Env[0], "WHO="))
 	return c
 }
 
 func writeInContainer(t *testing.T, s Spec, path, text string) {
 	t.Helper()
-	if _, err := httpGet(s.addr(), "/file?"+url.Values{"path": {path}, "text": {text}}.Encode()); err != nil {
+	if _, err := httpGet(hostAddr(s), "/file?"+url.Values{"path": {path}, "text": {text}}.Encode()); err != nil {
 		t.Fatalf("write %s in the container: %v", path, err)
 	}
 }
@@ -114,7 +114,7 @@ func writeInContainer(t *testing.T, s Spec, path, text string) {
 // wantInContainer checks a file as the container sees it. "" means that it cannot be read.
 func wantInContainer(t *testing.T, s Spec, path, want string) {
 	t.Helper()
-	got, err := httpGet(s.addr(), "/file?path="+path)
+	got, err := httpGet(hostAddr(s), "/file?path="+path)
 	if err != nil {
 		got = ""
 	}
@@ -182,17 +182,21 @@ func TestNewVolumeOwner(t *testing.T) {
 }
 
 func TestExistingVolumeIsNotTouched(t *testing.T) {
-	for name, b := range map[string]engineFixture{"docker": newVolumeFixture(t).engineFixture, "process": processFixture(t)} {
-		t.Run(name, func(t *testing.T) {
-			dir := filepath.Join(filepath.Dir(service.binary), "existing-"+name) // other users can reach it
-			mustAll(t, os.MkdirAll(dir, 0o700), os.Chown(dir, 5, 6), os.Chmod(dir, 0o777))
-			s := b.spec(t)
-			s.User, s.Mounts = "77", []Mount{{Source: dir, Target: "/store"}}
-			b.run(t, s)
-			wantOwner(t, dir, "5:6 777")
-			wantEntries(t, dir)
-		})
+	b := newVolumeFixture(t)
+	t.Run("docker", func(t *testing.T) { checkExistingVolume(t, b.engineFixture) })
+}
+
+// checkExistingVolume checks that a volume keeps its owner, mode and content. It needs root.
+func checkExistingVolume(t *testing.T, b engineFixture) {
+	dir := filepath.Join(filepath.Dir(service.binary), "existing") // other users can reach it
+	if err := errors.Join(os.MkdirAll(dir, 0o700), os.Chown(dir, 5, 6), os.Chmod(dir, 0o777)); err != nil {
+		t.Fatal(err)
 	}
+	s := b.spec(t)
+	s.User, s.Mounts = "77", []Mount{{Source: dir, Target: "/store"}}
+	b.MustRun(t, s)
+	wantOwner(t, dir, "5:6 777")
+	wantEntries(t, dir)
 }
 
 func TestRacingContainersCreateOneVolume(t *testing.T) {
@@ -240,7 +244,7 @@ func TestNestedImageVolumeIsPartOfTheVolume(t *testing.T) {
 	wantInContainer(t, s, "/store/cache/hidden", "")
 
 	// A spare that was created before a move sees the directory that is there at its start.
-	t.Cleanup(func() { b.kill(t, s.Name+"-spare") })
+	t.Cleanup(func() { b.MustKill(t, s.Name+"-spare") })
 	mustAll(t, b.Kill(t.Context(), c.ID), b.d.CreateSpare(t.Context(), s.Name+"-spare", s), os.Rename(b.path(), b.path()+"-old"))
 	spare := dockerCLI(t, "inspect", "-f", "{{.Id}}", s.Name+"-spare")
 	mustAll(t, os.MkdirAll(b.path("data"), 0o755), os.WriteFile(b.path("data", "note"), []byte("imported"), 0o644))
@@ -289,7 +293,7 @@ func TestOtherImageVolumeIsKeptForItsRow(t *testing.T) {
 	delete(oneOff.Labels, "keep")
 	c = b.serve(t, oneOff)
 	anonymous := anonymousVolume(t, c, "/store")
-	b.kill(t, c.ID)
+	b.MustKill(t, c.ID)
 	wantDockerVolume(t, anonymous, false)
 	wantEntries(t, filepath.Join(b.dir, ".kept"), "1", "2")
 }
@@ -299,12 +303,12 @@ func TestNewVolumeTakesOverTheImageVolumeAtItsTarget(t *testing.T) {
 	without, with := b.rowSpec(t, "1", ""), b.rowSpec(t, "1", "/store")
 	c := b.serve(t, without)
 	writeInContainer(t, without, "/store/note", "before")
-	b.kill(t, c.ID)
+	b.MustKill(t, c.ID)
 
 	c = b.serve(t, with)
 	wantInContainer(t, with, "/store/note", "before")
 	writeInContainer(t, with, "/store/note", "after")
-	b.kill(t, c.ID)
+	b.MustKill(t, c.ID)
 
 	b.serve(t, without) // a rollback
 	wantInContainer(t, without, "/store/note", "after")

@@ -99,7 +99,7 @@ type OwnedFile struct {
 	KeepModes bool // Mode is ignored, and Path may be a directory
 }
 
-func (s Spec) waitForSlot() error {
+func (s Spec) AwaitSlot() error {
 	if s.WaitForSlot == nil {
 		return nil
 	}
@@ -172,6 +172,9 @@ const (
 	statePaused  = "paused"
 	stateExited  = "exited"
 )
+
+// MaxLogLine is the most bytes of text in a line of a log. A longer one continues in the next line.
+const MaxLogLine = 1 << 20
 
 // Output selects which part of a container's output to return.
 type Output struct {

@@ -13,10 +13,10 @@ type ExecResult struct {
 	TimedOut bool   // it timed out and was killed
 }
 
+// maxExecOutput is how many bytes of a command's output are kept. It is more than fits in a reason.
+const maxExecOutput = 1 << 10
+
 const (
-	// maxExecOutput is how many bytes of a command's output are kept. It is more than fits in a
-	// reason.
-	maxExecOutput = 1 << 10
 	// execPollInterval is the time between checks of whether a command has started or exited. It is
 	// short compared with the 0.1 s that Docker takes to start one.
 	execPollInterval = 5 * time.Millisecond

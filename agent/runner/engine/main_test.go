@@ -21,52 +21,73 @@ import (
 type testService struct {
 	binary string
 	image  string // empty without a Docker Engine
-	run    string // label value of this test run
+	RunID  string // label value of this test run
 	addr   string // the loopback address on which containers are published
 }
 
+// service is set by Main.
 var service testService
 
-func TestMain(m *testing.M) {
+// runTests is the body of a TestMain. It builds the test service, calls prepare unless that is nil, runs the
+// tests and looks for leaked goroutines. It returns the exit code.
+func runTests(m *testing.M, prepare func() (clean func(), err error)) int {
 	flag.Parse() // for testutil.RunsSlowTier
-	clean, err := buildTestService()
-	if err != nil {
+	if err := runWithService(m, prepare); err != nil {
 		fmt.Fprintln(os.Stderr, "engine test:", err)
-		clean()
-		os.Exit(1)
+		return 1
 	}
-	code := m.Run()
-	if code == 0 {
-		if err := goleak.Find(); err != nil {
-			fmt.Fprintln(os.Stderr, "engine test:", err)
-			code = 1
-		}
-	}
-	clean()
-	os.Exit(code)
+	return 0
 }
 
-// buildTestService builds the executable and, except in the fast tier, the image. clean removes both.
-func buildTestService() (clean func(), err error) {
-	clean = func() {}
+func runWithService(m *testing.M, prepare func() (clean func(), err error)) error {
 	dir, err := os.MkdirTemp("", "engine-test")
 	if err != nil {
-		return clean, err
+		return err
 	}
-	clean = func() { os.RemoveAll(dir) }
+	defer os.RemoveAll(dir)
+
+	if err := buildService(dir); err != nil {
+		return err
+	}
+	if prepare != nil {
+		clean, err := prepare()
+		if err != nil {
+			return err
+		}
+		defer clean()
+	}
+
+	if code := m.Run(); code != 0 {
+		return fmt.Errorf("the tests ended with exit code %d", code)
+	}
+	return goleak.Find()
+}
+
+func buildService(dir string) error {
 	// Other users run it too.
 	if err := os.Chmod(dir, 0o755); err != nil {
-		return clean, err
+		return err
 	}
+
 	var id [4]byte
 	rand.Read(id[:])
-	service = testService{binary: filepath.Join(dir, "served"), run: hex.EncodeToString(id[:])}
+	service = testService{binary: filepath.Join(dir, "served"), RunID: hex.EncodeToString(id[:])}
 	service.addr = testutil.ReserveNetwork() + ".1"
-	cmd := exec.Command("go", "build", "-ldflags=-s -w", "-o", service.binary, "./testdata/served")
+
+	const source = "orch/scripts/testkit/enginetest/testdata/served"
+	cmd := exec.Command("go", "build", "-ldflags=-s -w", "-o", service.binary, source)
 	cmd.Env = testutil.StaticBuildEnv()
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return clean, fmt.Errorf("build the test service: %w\n%s", err, out)
+		return fmt.Errorf("build the test service: %w\n%s", err, out)
 	}
+	return nil
+}
+
+func TestMain(m *testing.M) { os.Exit(runTests(m, buildTestImage)) }
+
+// buildTestImage builds the image of the test service, except in the fast tier. clean removes it.
+func buildTestImage() (clean func(), err error) {
+	clean = func() {}
 	if !testutil.RunsSlowTier() {
 		return clean, nil
 	}
@@ -76,18 +97,21 @@ func buildTestService() (clean func(), err error) {
 		}
 		return clean, nil
 	}
+
+	dir := filepath.Dir(service.binary)
 	dockerfile := "FROM scratch\nCOPY served /served\nEXPOSE 81 53/udp\nENTRYPOINT [\"/served\"]\n"
 	if err := os.WriteFile(filepath.Join(dir, "Dockerfile"), []byte(dockerfile), 0o600); err != nil {
 		return clean, err
 	}
-	image := "orch-engine-test:" + service.run
+	image := "orch-engine-test:" + service.RunID
 	if out, err := exec.Command("docker", "build", "-q", "-t", image, dir).CombinedOutput(); err != nil {
 		return clean, fmt.Errorf("build the test image: %w\n%s", err, out)
 	}
 	service.image = image
+
 	return func() {
 		// Remove what failed tests left behind, selected only by this run's label.
-		out, err := exec.Command("docker", "ps", "-aq", "--filter", "label=orch.test="+service.run).Output()
+		out, err := exec.Command("docker", "ps", "-aq", "--filter", "label=orch.test="+service.RunID).Output()
 		if ids := strings.Fields(string(out)); err == nil && len(ids) > 0 {
 			err = exec.Command("docker", append([]string{"rm", "-f"}, ids...)...).Run()
 		}
@@ -97,7 +121,6 @@ func buildTestService() (clean func(), err error) {
 		if err != nil {
 			fmt.Fprintln(os.Stderr, "engine test: clean up:", err)
 		}
-		os.RemoveAll(dir)
 	}, nil
 }
 

@@ -35,7 +35,7 @@ func (p *Process) run(ctx context.Context, s Spec) (Container, error) {
 	if s.Unpublished {
 		return Container{}, errors.New("before: not supported by the process engine; remove it, or use the Docker Engine")
 	}
-	if err := s.waitForSlot(); err != nil {
+	if err := s.AwaitSlot(); err != nil {
 		return Container{}, err
 	}
 
@@ -61,7 +61,7 @@ func (p *Process) run(ctx context.Context, s Spec) (Container, error) {
 
 	if ok, err := p.HasImage(ctx, s.Image); err != nil || !ok {
 		return Container{}, errors.Join(err, specError{
-			reason: "this node runs without Docker (--engine process), and has no program for image " + s.Image,
+			Advice: "this node runs without Docker (--engine process), and has no program for image " + s.Image,
 			err:    fmt.Errorf("%w: no executable is configured for %s", ErrNoImage, s.Image),
 		})
 	}

@@ -32,14 +32,25 @@ func processFixture(t *testing.T) engineFixture {
 	})
 	return engineFixture{
 		engineUnderTest: p, image: processImage, programPath: service.binary,
-		pause:          func(t *testing.T, c Container) { signalContainer(t, p, c, syscall.SIGSTOP) },
-		killExternally: func(t *testing.T, c Container) { signalContainer(t, p, c, syscall.SIGKILL) },
+		PauseExternally: func(t *testing.T, c Container) { signalContainer(t, p, c, syscall.SIGSTOP) },
+		killExternally:  func(t *testing.T, c Container) { signalContainer(t, p, c, syscall.SIGKILL) },
 		createOnly: func(t *testing.T, s Spec) {
 			if _, err := p.reserve(s); err != nil {
 				t.Fatal(err)
 			}
 		},
 	}
+}
+
+func TestContractXX(t *testing.T) {
+	t.Run("process", func(t *testing.T) { runContract(t, processFixture(t)) })
+}
+
+func TestExistingVolumeIsNotTouchedXX(t *testing.T) {
+	if os.Geteuid() != 0 {
+		testutil.Missing(t, "only root can change the owner of a directory")
+	}
+	t.Run("process", func(t *testing.T) { checkExistingVolume(t, processFixture(t)) })
 }
 
 func signalContainer(t *testing.T, p *Process, c Container, sig syscall.Signal) {
@@ -61,8 +72,8 @@ func TestProcessOutlivesDaemon(t *testing.T) {
 	b := engineFixture{engineUnderTest: p, image: processImage}
 	runningSpec, unrecorded, exitingSpec := b.spec(t), b.spec(t), b.spec(t)
 	unrecorded.Name, exitingSpec.Name = unrecorded.Name+"-unrecorded", exitingSpec.Name+"-ends"
-	kept, unrecordedContainer, exited := b.run(t, runningSpec), b.run(t, unrecorded), b.run(t, exitingSpec)
-	waitForHello(t, runningSpec.addr(), runningSpec.Name)
+	kept, unrecordedContainer, exited := b.MustRun(t, runningSpec), b.MustRun(t, unrecorded), b.MustRun(t, exitingSpec)
+	waitForHello(t, hostAddr(runningSpec), runningSpec.Name)
 	exitedProcess := p.children[exited.ID].Process
 	p.mu.Lock()
 	before := *p.children[unrecordedContainer.ID]
@@ -87,10 +98,10 @@ func TestProcessOutlivesDaemon(t *testing.T) {
 		}
 	})
 	events := q.Events(t.Context(), map[string]string{"case": t.Name()})
-	if again := b.run(t, runningSpec); again.ID != kept.ID || again.Addr != kept.Addr {
+	if again := b.MustRun(t, runningSpec); again.ID != kept.ID || again.Addr != kept.Addr {
 		t.Fatalf("run after a restart gave %+v; before it was %+v", again, kept)
 	}
-	if again := b.run(t, unrecorded); again.ID != unrecordedContainer.ID {
+	if again := b.MustRun(t, unrecorded); again.ID != unrecordedContainer.ID {
 		t.Fatalf("an unrecorded process was not adopted: %+v", again)
 	}
 	if c, err := q.Inspect(t.Context(), exited.ID); err != nil || c.State != "exited" || c.ExitCode != -1 || c.Reason == "" {
@@ -113,7 +124,7 @@ func TestProcessOutlivesDaemon(t *testing.T) {
 	if err := q.Logs(t.Context(), kept.ID, Output{Follow: true}, &out); err != nil || !strings.Contains(out.String(), "listening") {
 		t.Fatalf("logs of a container that exited under an earlier daemon: %q, %v", out.String(), err)
 	}
-	engineFixture{engineUnderTest: q}.stop(t, unrecordedContainer.ID, time.Hour) // SIGTERM must end it
+	engineFixture{engineUnderTest: q}.MustStop(t, unrecordedContainer.ID, time.Hour) // SIGTERM must end it
 }
 
 func TestReusedPIDIsNotTheContainer(t *testing.T) {
@@ -158,10 +169,10 @@ func TestProcessLogIsLimited(t *testing.T) {
 	b := engineFixture{engineUnderTest: p, image: processImage}
 	s := b.spec(t)
 	s.LogMaxSize, s.LogMaxFiles = "50k", 3
-	c := b.run(t, s)
-	waitForHello(t, s.addr(), s.Name)
+	c := b.MustRun(t, s)
+	waitForHello(t, hostAddr(s), s.Name)
 	for range 4 {
-		if _, err := httpGet(s.addr(), "/flood?lines=1000"); err != nil { // 100 kB
+		if _, err := httpGet(hostAddr(s), "/flood?lines=1000"); err != nil { // 100 kB
 			t.Fatal(err)
 		}
 		testutil.WaitFor(t, "a rotated log", func() bool {
@@ -180,7 +191,7 @@ func TestProcessLogIsLimited(t *testing.T) {
 	if sum > 3*50<<10 {
 		t.Fatalf("the logs hold %d bytes", sum)
 	}
-	if _, err := httpGet(s.addr(), "/log?line=newest"); err != nil {
+	if _, err := httpGet(hostAddr(s), "/log?line=newest"); err != nil {
 		t.Fatal(err)
 	}
 	testutil.WaitFor(t, "the newest line", func() bool {
@@ -205,14 +216,14 @@ func TestProcessEnvironment(t *testing.T) {
 	dir := t.TempDir()
 	s := b.spec(t, "A=/data", "B=/data/x/y", "C=/database", "ACTS_LISTEN=:1")
 	s.Mounts, s.User = []Mount{{Source: dir, Target: "/data"}}, "10001"
-	b.run(t, s)
-	waitForHello(t, s.addr(), s.Name)
-	env, err := httpGet(s.addr(), "/env")
+	b.MustRun(t, s)
+	waitForHello(t, hostAddr(s), s.Name)
+	env, err := httpGet(hostAddr(s), "/env")
 	if err != nil {
 		t.Fatal(err)
 	}
 	have := "\n" + env + "\n"
-	for _, want := range []string{"A=" + dir, "B=" + dir + "/x/y", "C=/database", "ACTS_LISTEN=" + s.addr(), "LISTEN=" + s.addr()} {
+	for _, want := range []string{"A=" + dir, "B=" + dir + "/x/y", "C=/database", "ACTS_LISTEN=" + hostAddr(s), "LISTEN=" + hostAddr(s)} {
 		if !strings.Contains(have, "\n"+want+"\n") {
 			t.Errorf("no %s in the environment:%s", want, have)
 		}

@@ -14,15 +14,15 @@ import (
 // testUsage checks a reader against the engine's own figure.
 func testUsage(t *testing.T, b engineFixture) {
 	s := b.spec(t)
-	b.run(t, s)
-	waitForHello(t, s.addr(), s.Name)
+	b.MustRun(t, s)
+	waitForHello(t, hostAddr(s), s.Name)
 	read, err := b.OpenUsage(t.Context(), s.Name)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var before time.Duration
 	testutil.WaitFor(t, "some CPU time", func() bool {
-		httpGet(s.addr(), "/work")
+		httpGet(hostAddr(s), "/work")
 		before, _, _ = read(t.Context())
 		return before > 0
 	})
@@ -42,7 +42,7 @@ func TestAnonymousMemoryLeavesOutTheFileCache(t *testing.T) {
 	s := b.spec(t)
 	withShell(t, &s)
 	s.MemoryBytes, s.Writable = 8*size, true
-	id := b.run(t, s).ID
+	id := b.MustRun(t, s).ID
 	// write returns the anonymous memory, once the container's whole memory has reached total.
 	write := func(path string, total uint64) uint64 {
 		t.Helper()

@@ -23,7 +23,7 @@ var errOccupied = errors.New("the destination already has data")
 func makeVolumes(mounts []Mount, user string) error {
 	uid, gid, numeric := numericUser(user)
 	for _, m := range mounts {
-		if !m.isVolume() || !isMissing(m.Source) {
+		if _, err := os.Lstat(m.Source); !m.isVolume() || !errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
 		if err := os.MkdirAll(m.Source, 0o700); err != nil {

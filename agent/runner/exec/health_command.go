@@ -38,9 +38,9 @@ func (e *Service) runUnlessFrozen(ctx context.Context, row fsm.Container, comman
 
 // runHealthCommand runs the image's HEALTHCHECK if there is no command.
 func (e *Service) runHealthCommand(ctx context.Context, name string, command []string) (control.ExecResult, error) {
-	if docker, ok := e.Engine.(*engine.Docker); ok && len(command) == 0 {
+	if d, ok := e.Engine.(*engine.Docker); ok && len(command) == 0 {
 		var err error
-		if command, err = docker.HealthCommand(ctx, name); err != nil {
+		if command, err = d.HealthCommand(ctx, name); err != nil {
 			return control.ExecResult{}, err
 		}
 	}
