@@ -193,7 +193,8 @@ test-smoke: ## Run an end-to-end smoke test: three nodes, a crash, autoscaling a
 
 # The packages in which many goroutines share memory, the slowest first.
 CONCURRENT_PACKAGES := agent/control proxy proxy/turns agent agent/storage/volumecopy agent/cluster/consensus agent/api agent/api/server agent/runner \
-	agent/cluster/auth agent/cluster agent/runner/engine agent/host/handover agent/images/imagestore agent/cluster/membership agent/host/watchdog \
+	agent/cluster/auth agent/cluster agent/runner/engine/docker agent/runner/engine/process \
+	agent/host/handover agent/images/imagestore agent/cluster/membership agent/host/watchdog \
 	agent/ops/logs agent/network agent/network/routing agent/storage cmd/orchctl/ui
 
 gate-race: ## Run the fast tests of the concurrent packages with the race detector
@@ -204,7 +205,8 @@ gate-model: ## Run the model of the control plane on its fixed seeds
 	$(GO_TEST) -timeout 60m $(call named,agent/control,TestModelKeepsItsPromises)
 
 gate-engine: ## Test the engine's contract on Docker and on processes
-	$(GO_TEST_RACE) -count=1 $(call named,agent/runner/engine,TestContract)
+	$(GO_TEST_RACE) -count=1 $(call named,agent/runner/engine/docker,TestContract)
+	$(GO_TEST_RACE) -count=1 $(call named,agent/runner/engine/process,TestContract)
 
 gate-acts: ## Visit acts in a browser
 	$(GO_TEST) -count=1 $(call named,acts,TestPageFirstVisit)
@@ -314,7 +316,7 @@ CONTAINERD_TESTS = $(shell grep -ohP '^func \KTest\w+' scripts/test/e2e/image*_t
 test-containerd: ## Test images and volumes on Debian 13's Docker (DEBIAN=testing for the newest; STORE=classic)
 	@command -v docker-registry >/dev/null || { echo 'docker-registry is missing: apt install docker-registry' >&2; exit 1; }
 	$(WITH_ENGINE) env $(GO_TEST_RACE) -count=1 -parallel 4 -timeout 20m \
-		./agent/runner/engine ./agent/images/imagestore ./agent/images
+		./agent/runner/engine/... ./agent/images/imagestore ./agent/images
 	$(WITH_ENGINE) env $(GO_TEST_E2E) -timeout 20m $(call named,scripts/test/e2e,$(CONTAINERD_TESTS))
 
 ##@ Further checks
@@ -362,7 +364,7 @@ soak-operator: $(if $(PACKAGE),,package) ## Overlap random commands and faults o
 .PHONY: bench bench-release bench-repair bench-idle bench-chaos bench-acts bench-images bench-volumes bench-freeze bench-checkpoints bench-isolation bench-logs bench-previews bench-proxy bench-stats bench-wireguard simulate
 
 bench: ## Benchmark the proxy, the state machine and the engine
-	$(GO_TEST) -run '^$$' -bench . -benchmem ./proxy ./fsm ./agent/runner/engine
+	$(GO_TEST) -run '^$$' -bench . -benchmem ./proxy ./fsm ./agent/runner/engine/docker
 
 bench-release: ## Compare repairs, turns, idle cost, light traffic and photo reads with the last release (AGAINST=dff53afc,de7fde66)
 	@$(GO) run ./scripts/bench/release -against '$(or $(AGAINST),$(LAST_RELEASE))' $(ARGS)

@@ -16,6 +16,8 @@ import (
 	"orch/agent/network"
 	"orch/agent/runner"
 	"orch/agent/runner/engine"
+	"orch/agent/runner/engine/docker"
+	"orch/agent/runner/engine/process"
 	"orch/agent/storage/volumedir"
 	"orch/fsm"
 )
@@ -57,18 +59,18 @@ func newEngine(c Config) (containerEngine, error) {
 	if err != nil {
 		return nil, fmt.Errorf("data directory: %w", err)
 	}
-	return engine.OpenProcess(engine.ProcessConfig{Dir: dir, Binaries: c.ProcessImages, KeepUser: true})
+	return process.OpenProcess(process.ProcessConfig{Dir: dir, Binaries: c.ProcessImages, KeepUser: true})
 }
 
 func processDir(c Config) (string, error) { return filepath.Abs(filepath.Join(c.DataDir, "processes")) }
 
 func newDocker(c Config) (containerEngine, error) {
-	d, err := engine.NewDocker("")
+	d, err := docker.NewDocker("")
 	if err != nil {
 		return nil, err
 	}
 	store := volumedir.Store{Dir: c.Complete().VolumeDir}
-	d.ConfigureVolumes(engine.VolumeConfig{Dir: store.Dir, KeepIn: runner.ImageVolumeDir, Seeded: store.RecordSeed, Logger: c.Logger})
+	d.ConfigureVolumes(docker.VolumeConfig{Dir: store.Dir, KeepIn: runner.ImageVolumeDir, Seeded: store.RecordSeed, Logger: c.Logger})
 	return d, nil
 }
 
@@ -77,7 +79,7 @@ type runnerEngineAdapter struct{ containerEngine }
 
 // RemoveAll removes a directory that containers have written to, even without root.
 func (e runnerEngineAdapter) RemoveAll(ctx context.Context, dir string) error {
-	if d, ok := e.containerEngine.(*engine.Docker); ok {
+	if d, ok := e.containerEngine.(*docker.Docker); ok {
 		return d.RemoveAll(ctx, dir)
 	}
 	return os.RemoveAll(dir)
@@ -85,7 +87,7 @@ func (e runnerEngineAdapter) RemoveAll(ctx context.Context, dir string) error {
 
 // AdoptVolumes does nothing for processes, which have no anonymous volumes.
 func (e runnerEngineAdapter) AdoptVolumes(ctx context.Context, id string) error {
-	if d, ok := e.containerEngine.(*engine.Docker); ok {
+	if d, ok := e.containerEngine.(*docker.Docker); ok {
 		return d.AdoptVolumes(ctx, id)
 	}
 	return nil
@@ -93,7 +95,7 @@ func (e runnerEngineAdapter) AdoptVolumes(ctx context.Context, id string) error 
 
 // spareCreator returns nil for the process engine, which cannot create a container ahead of time.
 func spareCreator(eng containerEngine) func(context.Context, string, runner.Spec) error {
-	d, ok := eng.(*engine.Docker)
+	d, ok := eng.(*docker.Docker)
 	if !ok {
 		return nil
 	}
@@ -102,7 +104,7 @@ func spareCreator(eng containerEngine) func(context.Context, string, runner.Spec
 
 // imagePinner returns nil for processes, which have no images.
 func imagePinner(eng containerEngine) func(context.Context, string, string, map[string]string) error {
-	d, ok := eng.(*engine.Docker)
+	d, ok := eng.(*docker.Docker)
 	if !ok {
 		return nil
 	}
@@ -111,7 +113,7 @@ func imagePinner(eng containerEngine) func(context.Context, string, string, map[
 
 // keepingStopper returns nil for processes, which are never taken for workers.
 func keepingStopper(eng containerEngine) func(context.Context, string, time.Duration) (bool, error) {
-	d, ok := eng.(*engine.Docker)
+	d, ok := eng.(*docker.Docker)
 	if !ok {
 		return nil
 	}
@@ -120,8 +122,8 @@ func keepingStopper(eng containerEngine) func(context.Context, string, time.Dura
 
 // listenerDetector returns nil for processes, which use the host's network.
 func listenerDetector(eng containerEngine, clusterID func() string,
-	listens func(*engine.Docker, context.Context, string, int) bool) func(context.Context, fsm.Container, int) bool {
-	d, ok := eng.(*engine.Docker)
+	listens func(*docker.Docker, context.Context, string, int) bool) func(context.Context, fsm.Container, int) bool {
+	d, ok := eng.(*docker.Docker)
 	if !ok {
 		return nil
 	}
@@ -134,7 +136,7 @@ func listenerDetector(eng containerEngine, clusterID func() string,
 // socketObserver sees nothing of processes, which use the host's network.
 func socketObserver(eng containerEngine, clusterID func() string) func(context.Context, fsm.Container) (bool, bool) {
 	return func(ctx context.Context, row fsm.Container) (listens, known bool) {
-		d, ok := eng.(*engine.Docker)
+		d, ok := eng.(*docker.Docker)
 		if !ok {
 			return false, false
 		}
@@ -145,7 +147,7 @@ func socketObserver(eng containerEngine, clusterID func() string) func(context.C
 // isConfined reports whether the engine is Docker's snap, and dir is outside the directories that the snap can mount.
 func isConfined(eng containerEngine, dir string) bool {
 	const snapData = "/snap/docker/" // below /var, which may be a link to another disk
-	d, ok := eng.(*engine.Docker)
+	d, ok := eng.(*docker.Docker)
 	if !ok || !strings.Contains(d.Root(), snapData) {
 		return false
 	}
@@ -155,7 +157,7 @@ func isConfined(eng containerEngine, dir string) bool {
 
 // removeProjectNetworks does nothing for processes, which use the host's network.
 func removeProjectNetworks(ctx context.Context, eng containerEngine, cluster, node string) error {
-	if d, ok := eng.(*engine.Docker); ok {
+	if d, ok := eng.(*docker.Docker); ok {
 		return network.RemoveProjectNetworks(ctx, d, cluster, node)
 	}
 	return nil

@@ -13,7 +13,7 @@ import (
 	"orch/agent/lib/backoff"
 	"orch/agent/network"
 	"orch/agent/network/dns"
-	"orch/agent/runner/engine"
+	"orch/agent/runner/engine/docker"
 	"orch/proxy"
 )
 
@@ -152,7 +152,7 @@ func (c Config) clientAddrs() []string {
 }
 
 func (c Config) networkConfig(eng containerEngine) network.Config {
-	d, _ := eng.(*engine.Docker)
+	d, _ := eng.(*docker.Docker)
 	pools, _ := network.ParseSubnetPools(c.ProjectSubnets) // checked by Validate
 	return network.Config{
 		NodeID: c.NodeID, Addr: c.Addr, DataDir: c.DataDir, ProxyAddr: c.ProxyAddr, TLSAddr: c.Requests.TLSAddr,

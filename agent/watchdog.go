@@ -10,7 +10,8 @@ import (
 	"strings"
 
 	"orch/agent/host/watchdog"
-	"orch/agent/runner/engine"
+	"orch/agent/runner/engine/docker"
+	"orch/agent/runner/engine/process"
 )
 
 // watchdogSuffix names the watchdog's directory after the admin socket, which is usually in /run.
@@ -41,7 +42,7 @@ func ServeWatchdog(ctx context.Context, conn io.ReadWriteCloser, log *slog.Logge
 			return nil, err
 		}
 		if settings.ProcessDir != "" {
-			return watchdogEngine(func() (containerEngine, error) { return engine.PeekProcesses(settings.ProcessDir) }), nil
+			return watchdogEngine(func() (containerEngine, error) { return process.PeekProcesses(settings.ProcessDir) }), nil
 		}
 		for _, kv := range settings.Env {
 			key, value, _ := strings.Cut(kv, "=")
@@ -49,7 +50,7 @@ func ServeWatchdog(ctx context.Context, conn io.ReadWriteCloser, log *slog.Logge
 				return nil, err
 			}
 		}
-		d, err := engine.NewDocker("")
+		d, err := docker.NewDocker("")
 		return watchdogEngine(func() (containerEngine, error) { return d, nil }), err
 	}, log)
 }

@@ -16,6 +16,7 @@ import (
 
 	"orch/agent/lib/disk"
 	"orch/agent/runner/engine"
+	"orch/agent/runner/engine/docker"
 )
 
 // arrivalsDir, in the data directory, has a file for each image that the engine is loading or pulling.
@@ -32,7 +33,7 @@ const damagedImageAdvice = "see docs/troubleshooting.md, 'Damaged image'"
 type arrivals struct {
 	dir    string
 	boot   string // see disk.BootID
-	docker *engine.Docker
+	docker *docker.Docker
 	log    *slog.Logger
 
 	mu           sync.Mutex

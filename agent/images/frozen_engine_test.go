@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"orch/agent/api"
-	"orch/agent/runner/engine"
+	"orch/agent/runner/engine/docker"
 	"orch/fsm"
 	"orch/fsm/appspec"
 )
@@ -41,7 +41,7 @@ func TestFrozenEngineResolvesOnlyWhatTheStateKnows(t *testing.T) {
 			}))
 			defer frozen.Close()
 
-			d, err := engine.NewDocker("tcp://" + frozen.Listener.Addr().String())
+			d, err := docker.NewDocker("tcp://" + frozen.Listener.Addr().String())
 			if err != nil {
 				t.Fatal(err)
 			}

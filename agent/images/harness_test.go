@@ -29,7 +29,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/images/imagestore"
 	"orch/agent/images/registry"
-	"orch/agent/runner/engine"
+	"orch/agent/runner/engine/docker"
 	"orch/fsm"
 	"orch/fsm/appspec"
 	"orch/scripts/testkit/testutil"
@@ -95,7 +95,7 @@ func (c *imageCluster) Fetch(ctx context.Context, node, key string, skipLayers i
 func (c *imageCluster) addNode(id string, kind testutil.EngineKind) *imageNode {
 	t := c.t
 	n := &imageNode{engine: testutil.EngineForTest(t, kind)}
-	d, err := engine.NewDocker(n.engine.Host)
+	d, err := docker.NewDocker(n.engine.Host)
 	if err == nil {
 		err = d.Ping(t.Context())
 	}

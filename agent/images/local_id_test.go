@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"orch/agent/runner/engine"
+	"orch/agent/runner/engine/docker"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -29,7 +29,7 @@ func TestLocalIDAsksTheEngine(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer exec.Command("docker", "rmi", image).Run()
-	if s.docker, err = engine.NewDocker(""); err != nil {
+	if s.docker, err = docker.NewDocker(""); err != nil {
 		t.Fatal(err)
 	}
 	defer s.docker.Close()

@@ -18,7 +18,8 @@ import (
 	"orch/agent/images/imagestore"
 	"orch/agent/images/registry"
 	"orch/agent/lib/disk"
-	"orch/agent/runner/engine"
+	"orch/agent/runner/engine/docker"
+	"orch/agent/runner/engine/process"
 	"orch/fsm"
 )
 
@@ -36,7 +37,7 @@ const layerQueryTimeout = 10 * time.Second
 type Service struct {
 	node          string
 	useRegistries bool           // false with --registries=off
-	docker        *engine.Docker // nil with the process engine
+	docker        *docker.Docker // nil with the process engine
 	credentials   *registry.Keychain
 	Store         *imagestore.Store
 	state         func() *fsm.State
@@ -50,7 +51,7 @@ type Config struct {
 	DataDir       string
 	UseRegistries bool
 	Member        *cluster.Member
-	Engine        any         // *engine.Docker or *engine.Process
+	Engine        any         // *docker.Docker or *process.Process
 	Settled       func() bool // reports whether the runner has reconciled
 	Logger        *slog.Logger
 }
@@ -72,9 +73,9 @@ func New(life context.Context, c Config) *Service {
 
 	var store imagestore.Engine
 	switch eng := c.Engine.(type) {
-	case *engine.Docker:
+	case *docker.Docker:
 		store = s.useDocker(eng, &cfg)
-	case *engine.Process:
+	case *process.Process:
 		cfg.ProcessEngine, store = true, processImages{eng}
 	}
 	s.Store = imagestore.New(cfg, cluster.CommittedViews{Views: m.Views}, m.Proposer, store, s, s)
@@ -82,7 +83,7 @@ func New(life context.Context, c Config) *Service {
 }
 
 // useDocker adds what depends on a Docker Engine to the image store's configuration.
-func (s *Service) useDocker(d *engine.Docker, cfg *imagestore.Config) imagestore.Engine {
+func (s *Service) useDocker(d *docker.Docker, cfg *imagestore.Config) imagestore.Engine {
 	s.docker = d
 	ownDisks := cfg.Disks
 	cfg.Disks = func() []string { return append(ownDisks(), d.DataDirs()...) }
@@ -100,7 +101,7 @@ func clusterRepository(cluster string) string { return "orch/" + cluster[:min(6,
 // RemoveAll removes the images of a cluster that this node has left, except those that a
 // container uses.
 func RemoveAll(ctx context.Context, eng any, cluster string) error {
-	d, ok := eng.(*engine.Docker)
+	d, ok := eng.(*docker.Docker)
 	if !ok {
 		return nil
 	}
@@ -113,7 +114,7 @@ func RemoveAll(ctx context.Context, eng any, cluster string) error {
 
 // dockerImages adapts a Docker Engine to images.Engine. It never reports what an interrupted arrival has left.
 type dockerImages struct {
-	*engine.Docker
+	*docker.Docker
 	arrivals *arrivals
 }
 
@@ -159,7 +160,7 @@ func (d dockerImages) Untag(ctx context.Context, name string) error {
 
 // processImages adapts the process engine to images.Engine. Its images are executables, which
 // cannot be transferred.
-type processImages struct{ *engine.Process }
+type processImages struct{ *process.Process }
 
 var errProcessEngine = errors.New("this node uses the process engine, which has no images")
 

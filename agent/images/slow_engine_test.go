@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"orch/agent/runner/engine"
+	"orch/agent/runner/engine/docker"
 	"orch/fsm"
 	"orch/fsm/appspec"
 	"orch/scripts/testkit/testutil"
@@ -36,7 +36,7 @@ func relayEngine(t *testing.T, n *imageNode) (*Service, *atomic.Value) {
 		}
 	}))
 	t.Cleanup(relay.Close)
-	d, err := engine.NewDocker("tcp://" + relay.Listener.Addr().String())
+	d, err := docker.NewDocker("tcp://" + relay.Listener.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}

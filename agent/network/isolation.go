@@ -8,7 +8,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"orch/agent/network/firewall"
-	"orch/agent/runner/engine"
+	"orch/agent/runner/engine/docker"
 	"orch/fsm"
 	"orch/fsm/appspec"
 )
@@ -26,7 +26,7 @@ func (n *Network) isolation() *firewall.Isolation {
 	return iso
 }
 
-func isolationOf(v *fsm.State, self string, networks map[string]engine.Network, address func(number int) netip.Addr) *firewall.Isolation {
+func isolationOf(v *fsm.State, self string, networks map[string]docker.Network, address func(number int) netip.Addr) *firewall.Isolation {
 	iso := &firewall.Isolation{}
 	allowed := map[string][]netip.Addr{} // by calling project, if that is isolated
 	for i := range v.Services {

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"orch/agent/runner/engine"
+	"orch/agent/runner/engine/docker"
 	"orch/fsm"
 	"orch/fsm/appspec"
 )
@@ -70,7 +70,7 @@ func TestFirewallGetsWhatMayCallAllows(t *testing.T) {
 	v := twoProjectState(t, append(stagingCommands(),
 		fsm.Place{Service: "staging-db", Number: 1, Node: "n1", Port: 8001}, fsm.Place{Service: "mail", Number: 1, Node: "n1", Port: 8002})...)
 	address := func(number int) netip.Addr { return netip.AddrFrom4([4]byte{169, 254, 32, byte(number)}) }
-	iso := isolationOf(v, "n1", map[string]engine.Network{"staging": {Bridge: "docker0-ac1000"}}, address)
+	iso := isolationOf(v, "n1", map[string]docker.Network{"staging": {Bridge: "docker0-ac1000"}}, address)
 	if len(iso.Callers) != 1 || iso.Callers[0].All || !slices.Equal(iso.Ports, []uint16{8001}) {
 		t.Fatalf("isolation = %+v, want staging as the only caller, and the port 8001 isolated", iso)
 	}
@@ -96,7 +96,7 @@ func TestFirewallIgnoresAnEntryThatIsOlderThanThePreview(t *testing.T) {
 			SharedWith: []string{"wiki-pr"}}},
 		fsm.PutPreview{Parent: "wiki", Name: "pr"}, fsm.PutService{Spec: web})
 	address := func(number int) netip.Addr { return netip.AddrFrom4([4]byte{169, 254, 32, byte(number)}) }
-	iso := isolationOf(v, "n1", map[string]engine.Network{"wiki-pr": {Bridge: "docker0-ac1000"}}, address)
+	iso := isolationOf(v, "n1", map[string]docker.Network{"wiki-pr": {Bridge: "docker0-ac1000"}}, address)
 	own, _ := v.Service(web.Name)
 	if got := iso.Callers[0].Services; !slices.Equal(got, []netip.Addr{address(own.AddressNumber)}) {
 		t.Errorf("the preview may reach %v, want only its own service", got)

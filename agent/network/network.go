@@ -12,7 +12,7 @@ import (
 	"orch/agent/network/discovery"
 	"orch/agent/network/firewall"
 	"orch/agent/network/wireguard"
-	"orch/agent/runner/engine"
+	"orch/agent/runner/engine/docker"
 	"orch/fsm"
 	"orch/proxy"
 )
@@ -22,7 +22,7 @@ type Config struct {
 	NodeID, Addr, DataDir                                          string
 	ProxyAddr, TLSAddr, APIAddr, RaftAddr, GossipAddr, MetricsAddr string
 
-	Engine        *engine.Docker // nil with the process engine
+	Engine        *docker.Docker // nil with the process engine
 	SubnetPools   []netip.Prefix // for the networks of projects; nil selects the default
 	HasTLSFiles   bool           // --tls-cert is set
 	Deferral      *PortDeferral

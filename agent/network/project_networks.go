@@ -19,6 +19,7 @@ import (
 	"orch/agent/network/firewall"
 	"orch/agent/runner"
 	"orch/agent/runner/engine"
+	"orch/agent/runner/engine/docker"
 	"orch/fsm"
 )
 
@@ -48,17 +49,17 @@ type projectNetworks struct {
 
 // networkSet is immutable.
 type networkSet struct {
-	byProject map[string]engine.Network
+	byProject map[string]docker.Network
 	bySubnet  map[netip.Prefix]string
 	hasClosed bool // one is a rehearsal's
 }
 
 func openProjectNetworks(n *Network) *projectNetworks {
 	pn := &projectNetworks{Network: n}
-	saved := map[string]engine.Network{}
+	saved := map[string]docker.Network{}
 	files, _ := filepath.Glob(filepath.Join(n.cfg.DataDir, networksDir, "*", networkFile)) // Run restores what is missing
 	for _, file := range files {
-		var network engine.Network
+		var network docker.Network
 		if data, err := os.ReadFile(file); err == nil && json.Unmarshal(data, &network) == nil {
 			saved[network.Labels[labelProject]] = network
 		}
@@ -67,7 +68,7 @@ func openProjectNetworks(n *Network) *projectNetworks {
 	return pn
 }
 
-func (pn *projectNetworks) publish(byProject map[string]engine.Network) {
+func (pn *projectNetworks) publish(byProject map[string]docker.Network) {
 	set := &networkSet{byProject: byProject, bySubnet: map[netip.Prefix]string{}}
 	for project, network := range byProject {
 		set.bySubnet[network.Subnet] = project
@@ -128,7 +129,7 @@ func (n *Network) JoinNetwork(ctx context.Context, service string, container *en
 
 // ensure returns the network of a project. It asks the engine each time, because
 // 'docker network prune' removes one that is not in use.
-func (pn *projectNetworks) ensure(ctx context.Context, project string) (network engine.Network, err error) {
+func (pn *projectNetworks) ensure(ctx context.Context, project string) (network docker.Network, err error) {
 	pn.mu.Lock()
 	defer pn.mu.Unlock()
 
@@ -148,7 +149,7 @@ func (pn *projectNetworks) ensure(ctx context.Context, project string) (network 
 			return network, pn.remember(project, network)
 		}
 
-		network = engine.Network{Name: fmt.Sprintf("%s%s-%s-%.6s", engine.NetworkPrefix, project, pn.cfg.NodeID, cluster), Labels: labels}
+		network = docker.Network{Name: fmt.Sprintf("%s%s-%s-%.6s", docker.NetworkPrefix, project, pn.cfg.NodeID, cluster), Labels: labels}
 		if network.Subnet, err = pn.freeSubnet(ctx, attempt); err != nil {
 			return network, err
 		}
@@ -170,8 +171,8 @@ func (pn *projectNetworks) ensure(ctx context.Context, project string) (network 
 // removeDuplicates removes all but one of a project's networks, and returns that one. Before Docker 25, a creation
 // that is repeated after a timeout or a crash can leave two of one name, and no container can start on either.
 func (pn *projectNetworks) removeDuplicates(
-	ctx context.Context, project string, networks []engine.Network,
-) (engine.Network, error) {
+	ctx context.Context, project string, networks []docker.Network,
+) (docker.Network, error) {
 	kept := networks[0]
 	for _, extra := range networks[1:] {
 		if extra.ID == pn.known.Load().byProject[project].ID { // a container may be about to start on it
@@ -189,7 +190,7 @@ func (pn *projectNetworks) removeDuplicates(
 }
 
 // remember records a network in memory and on disk. The caller holds pn.mu.
-func (pn *projectNetworks) remember(project string, network engine.Network) error {
+func (pn *projectNetworks) remember(project string, network docker.Network) error {
 	all := maps.Clone(pn.known.Load().byProject)
 	if all[project].ID == network.ID {
 		return nil
@@ -282,13 +283,13 @@ func (pn *projectNetworks) sweep(ctx context.Context) error {
 		return err
 	}
 
-	byProject := map[string][]engine.Network{}
+	byProject := map[string][]docker.Network{}
 	for _, network := range networks {
 		project := network.Labels[labelProject]
 		byProject[project] = append(byProject[project], network)
 	}
 
-	remaining := map[string]engine.Network{}
+	remaining := map[string]docker.Network{}
 	for project, existing := range byProject {
 		network, removeErr := pn.removeDuplicates(ctx, project, existing)
 		err = errors.Join(err, removeErr)
@@ -309,7 +310,7 @@ func (pn *projectNetworks) sweep(ctx context.Context) error {
 }
 
 // RemoveProjectNetworks removes the networks of a node that has no containers.
-func RemoveProjectNetworks(ctx context.Context, d *engine.Docker, cluster, node string) error {
+func RemoveProjectNetworks(ctx context.Context, d *docker.Docker, cluster, node string) error {
 	networks, err := d.Networks(ctx, ownerLabels(cluster, node))
 	for _, network := range networks {
 		err = errors.Join(err, d.RemoveNetwork(ctx, network.ID))

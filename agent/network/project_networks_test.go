@@ -11,13 +11,13 @@ import (
 
 	"orch/agent/cluster"
 	"orch/agent/cluster/datadir"
-	"orch/agent/runner/engine"
+	"orch/agent/runner/engine/docker"
 	"orch/fsm"
 	"orch/fsm/appspec"
 )
 
 // engineWithDuplicates has the networks extra and wiki under one name, which Docker 25 and later cannot have.
-func engineWithDuplicates(t *testing.T, inUse []string, removed chan<- string) *engine.Docker {
+func engineWithDuplicates(t *testing.T, inUse []string, removed chan<- string) *docker.Docker {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Api-Version", "1.41")
 		switch id := path.Base(r.URL.Path); {
@@ -33,7 +33,7 @@ func engineWithDuplicates(t *testing.T, inUse []string, removed chan<- string) *
 		}
 	}))
 	t.Cleanup(server.Close)
-	d, err := engine.NewDocker("tcp://" + server.Listener.Addr().String())
+	d, err := docker.NewDocker("tcp://" + server.Listener.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"orch/agent/network/firewall"
 	"orch/agent/runner/engine"
+	"orch/agent/runner/engine/docker"
 )
 
 // A rehearsal has a closed network. What its containers may reach follows from that network, which this node
@@ -36,7 +37,7 @@ func (n *Network) CheckClosable() error {
 }
 
 // closeNetwork must succeed before a container starts on the network of a rehearsal.
-func (n *Network) closeNetwork(ctx context.Context, network engine.Network, container *engine.Spec) error {
+func (n *Network) closeNetwork(ctx context.Context, network docker.Network, container *engine.Spec) error {
 	// The rules cover only the bridges of the node's current block, which may differ after a reboot.
 	if network.Bridge != firewall.ClosedBridge(n.Discovery.Block(), network.Subnet) || len(container.DNS) == 0 {
 		return errors.New("the network of the rehearsal is not a closed one: run the rehearsal again")

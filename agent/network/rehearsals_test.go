@@ -10,6 +10,7 @@ import (
 	"orch/agent/cluster"
 	"orch/agent/network/firewall"
 	"orch/agent/runner/engine"
+	"orch/agent/runner/engine/docker"
 	"orch/fsm"
 	"orch/fsm/appspec"
 )
@@ -42,7 +43,7 @@ func restartedNetwork(t *testing.T, v *fsm.State) *Network {
 	n.views = &cluster.Views{Store: fsm.NewStore(), Saved: v}
 	before := openProjectNetworks(n)
 	closed := firewall.ClosedBridge(netip.MustParsePrefix("169.254.32.0/22"), rehearsalSubnet)
-	for project, network := range map[string]engine.Network{
+	for project, network := range map[string]docker.Network{
 		"wiki":   {Subnet: wikiSubnet, Bridge: firewall.ProjectBridge(wikiSubnet)},
 		"wiki-r": {Subnet: rehearsalSubnet, Bridge: closed},
 	} {
@@ -97,9 +98,9 @@ func TestRehearsalCallsOnlyItselfAndHasNoOtherCaller(t *testing.T) {
 func TestNodeWithoutRulesRefusesOnlyRehearsals(t *testing.T) {
 	for want, configure := range map[string]func(*Network){
 		"plain processes": func(*Network) {},
-		"need root":       func(n *Network) { n.cfg.Engine = &engine.Docker{} },
+		"need root":       func(n *Network) { n.cfg.Engine = &docker.Docker{} },
 		"--firewall off": func(n *Network) {
-			n.cfg.Engine, n.cfg.FirewallOff, n.Redirect = &engine.Docker{}, true, &portRedirect{}
+			n.cfg.Engine, n.cfg.FirewallOff, n.Redirect = &docker.Docker{}, true, &portRedirect{}
 		},
 	} {
 		n := restartedNetwork(t, twoProjectState(t, rehearsalCommands()...))
@@ -122,7 +123,7 @@ func TestRehearsalDoesNotJoinABridgeThatTheRulesMiss(t *testing.T) {
 	otherBlock := netip.MustParsePrefix("169.254.1.0/24")
 	bridges := []string{firewall.ProjectBridge(rehearsalSubnet), firewall.ClosedBridge(otherBlock, rehearsalSubnet)}
 	for _, bridge := range bridges {
-		network := engine.Network{Bridge: bridge, Subnet: rehearsalSubnet}
+		network := docker.Network{Bridge: bridge, Subnet: rehearsalSubnet}
 		if err := n.closeNetwork(t.Context(), network, &engine.Spec{DNS: []string{"169.254.32.2"}}); err == nil {
 			t.Errorf("a container may start on %s", bridge)
 		}

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"context"
 	"errors"
 	"io/fs"
 	"time"
@@ -167,10 +168,10 @@ type Image struct {
 
 // Container states that the engines distinguish.
 const (
-	stateCreated = "created"
-	stateRunning = "running"
-	statePaused  = "paused"
-	stateExited  = "exited"
+	StateCreated = "created"
+	StateRunning = "running"
+	StatePaused  = "paused"
+	StateExited  = "exited"
 )
 
 // MaxLogLine is the most bytes of text in a line of a log. A longer one continues in the next line.
@@ -198,6 +199,13 @@ type Event struct {
 // the containers again.
 const Resync = "resync"
 
-// eventBuffer is how many events are buffered for a slow reader. It is enough for 100 containers
+// EventBuffer is how many events are buffered for a slow reader. It is enough for 100 containers
 // that exit at once, with a kill and a die event each.
-const eventBuffer = 256
+const EventBuffer = 256
+
+func SendEvent(ctx context.Context, out chan<- Event, e Event) {
+	select {
+	case out <- e:
+	case <-ctx.Done():
+	}
+}

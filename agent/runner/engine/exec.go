@@ -1,9 +1,9 @@
 package engine
 
 import (
+	"io"
 	"strings"
 	"sync"
-	"time"
 )
 
 // ExecResult is the result of a command that ran in a container.
@@ -16,21 +16,13 @@ type ExecResult struct {
 // maxExecOutput is how many bytes of a command's output are kept. It is more than fits in a reason.
 const maxExecOutput = 1 << 10
 
-const (
-	// execPollInterval is the time between checks of whether a command has started or exited. It is
-	// short compared with the 0.1 s that Docker takes to start one.
-	execPollInterval = 5 * time.Millisecond
-	// execStartTimeout limits the wait for a command to start so that it can be killed.
-	execStartTimeout = 2 * time.Second
-)
-
-// tailBuffer keeps the last maxExecOutput bytes written to it.
-type tailBuffer struct {
+// TailBuffer keeps the last maxExecOutput bytes written to it.
+type TailBuffer struct {
 	mu   sync.Mutex
 	kept []byte
 }
 
-func (t *tailBuffer) Write(b []byte) (int, error) {
+func (t *TailBuffer) Write(b []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.kept = append(t.kept, b...)
@@ -40,8 +32,27 @@ func (t *tailBuffer) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (t *tailBuffer) String() string {
+func (t *TailBuffer) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return strings.ToValidUTF8(strings.TrimSpace(string(t.kept)), "")
 }
+
+// ExitCodeNotStarted is the exit code for a program that cannot be executed, as in a shell.
+const ExitCodeNotStarted = 126
+
+// Session is an interactive command in a container.
+type Session struct {
+	Command []string
+	User    string // USER[:GROUP]; empty for the container's
+	// Terminal allocates a TTY of the given Size, and Resized delivers size changes. With a TTY,
+	// standard error is merged into Out.
+	Terminal bool
+	Size     Size
+	Resized  <-chan Size
+	In       io.Reader // nil for no input
+	Out, Err io.Writer
+}
+
+// Size is the size of a terminal in characters.
+type Size struct{ Width, Height uint }

@@ -6,15 +6,15 @@ import (
 	"sync"
 )
 
-// nameLocks serializes operations on a container name. Of two concurrent Runs, the second must
+// NameLocks serializes operations on a container name. Of two concurrent Runs, the second must
 // adopt the container that the first started, and not remove it while it is being created.
-type nameLocks struct {
+type NameLocks struct {
 	mu   sync.Mutex
 	held map[string]chan struct{}
 }
 
-// lock acquires the lock for name. The caller must call unlock.
-func (n *nameLocks) lock(ctx context.Context, name string) (unlock func(), err error) {
+// Lock acquires the lock for name. The caller must call unlock.
+func (n *NameLocks) Lock(ctx context.Context, name string) (unlock func(), err error) {
 	for {
 		n.mu.Lock()
 		busy, taken := n.held[name]

@@ -11,16 +11,16 @@ import (
 	"strings"
 )
 
-// validNameRE is Docker's rule for container names. The process engine uses names in file names, so
+// ValidNameRE is Docker's rule for container names. The process engine uses names in file names, so
 // a name must not contain a slash or start with a dot.
-var validNameRE = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,127}$`)
+var ValidNameRE = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,127}$`)
 
-// validate rejects a spec that no engine could run. It also rejects publishing on all addresses,
+// Validate rejects a spec that no engine could run. It also rejects publishing on all addresses,
 // because published ports bypass the host's firewall.
-func (s Spec) validate() error {
+func (s Spec) Validate() error {
 	ip := net.ParseIP(s.HostIP)
 	switch {
-	case !validNameRE.MatchString(s.Name):
+	case !ValidNameRE.MatchString(s.Name):
 		return fmt.Errorf("invalid name %q: use at most 128 letters, digits, _ . and -, starting with a letter or digit", s.Name)
 	case s.Unpublished:
 	case ip == nil || ip.IsUnspecified():
@@ -40,8 +40,8 @@ func (s Spec) validate() error {
 	return nil
 }
 
-// withDefaults fills in the limits that the spec does not set.
-func (s Spec) withDefaults() Spec {
+// WithDefaults fills in the limits that the spec does not set.
+func (s Spec) WithDefaults() Spec {
 	if s.PidsLimit <= 0 {
 		s.PidsLimit = DefaultPids
 	}
@@ -52,9 +52,9 @@ func (s Spec) withDefaults() Spec {
 	return s
 }
 
-// numericUser parses uid or uid:gid. The gid defaults to the uid. ok is false for a name, which
+// NumericUser parses uid or uid:gid. The gid defaults to the uid. ok is false for a name, which
 // only the image can resolve.
-func numericUser(user string) (uid, gid int, ok bool) {
+func NumericUser(user string) (uid, gid int, ok bool) {
 	u, g, both := strings.Cut(user, ":")
 	if !both {
 		g = u
@@ -71,15 +71,15 @@ func numericUser(user string) (uid, gid int, ok bool) {
 	return int(a), int(b), true
 }
 
-func (s Spec) allLabels() map[string]string {
+func (s Spec) AllLabels() map[string]string {
 	labels := map[string]string{}
 	maps.Copy(labels, s.Labels)
 	maps.Copy(labels, s.InfoLabels)
 	return labels
 }
 
-// hasLabels reports whether have contains all labels of want.
-func hasLabels(have, want map[string]string) bool {
+// HasLabels reports whether have contains all labels of want.
+func HasLabels(have, want map[string]string) bool {
 	for k, v := range want {
 		if got, ok := have[k]; !ok || got != v {
 			return false
@@ -87,3 +87,16 @@ func hasLabels(have, want map[string]string) bool {
 	}
 	return true
 }
+
+// SpecError is an engine error caused by a key in the spec.
+type SpecError struct {
+	Advice string
+	Err    error
+}
+
+func (e SpecError) Error() string { return e.Advice + ": " + e.Err.Error() }
+
+func (e SpecError) Unwrap() error { return e.Err }
+
+// Reason returns what to change, without the engine's own message.
+func (e SpecError) Reason() string { return e.Advice }

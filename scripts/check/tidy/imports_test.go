@@ -106,7 +106,7 @@ func checkLibraries(t *sourceTree) (found []finding) {
 		"github.com/hashicorp/raft-boltdb": {"agent/cluster/consensus"},
 		"go.etcd.io/bbolt":                 {"agent/cluster/consensus"},
 		"github.com/hashicorp/memberlist":  {"agent/cluster/membership"},
-		"github.com/docker/docker":         {"agent/runner/engine"},
+		"github.com/docker/docker":         {"agent/runner/engine/docker"},
 		"github.com/spf13/cobra":           {"cmd", "agent/lib/manpage"},
 		"github.com/aws/aws-sdk-go-v2":     {"cmd/orchaws/aws", "agent/lib/objects"},
 		"golang.org/x/crypto/acme":         {"agent/network/acme"},

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"orch/agent/cluster/datadir"
-	"orch/agent/runner/engine"
+	"orch/agent/runner/engine/docker"
 )
 
 // down stops every process and removes every container, file and image of the cluster, even if up
@@ -90,7 +90,7 @@ func (d *devCluster) purgeContainers(ctx context.Context, n int) error {
 
 // removeContainerFiles removes a directory in which files may belong to the users of containers.
 func removeContainerFiles(ctx context.Context, dir string) error {
-	e, err := engine.NewDocker("")
+	e, err := docker.NewDocker("")
 	if err != nil { // the process engine does not need Docker
 		return os.RemoveAll(dir)
 	}
@@ -105,7 +105,7 @@ func (d *devCluster) removeImages(ctx context.Context) error {
 	if len(names) == 0 {
 		return nil
 	}
-	e, err := engine.NewDocker("")
+	e, err := docker.NewDocker("")
 	if err != nil {
 		return err
 	}

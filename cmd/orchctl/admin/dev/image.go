@@ -14,7 +14,7 @@ import (
 	"strings"
 
 	"orch/agent/api/specfile"
-	"orch/agent/runner/engine"
+	"orch/agent/runner/engine/docker"
 	"orch/fsm/appspec"
 )
 
@@ -76,7 +76,7 @@ func (d *devCluster) chooseEngine(ctx context.Context, requested string) error {
 		return nil
 	}
 
-	e, err := engine.NewDocker("")
+	e, err := docker.NewDocker("")
 	if err != nil {
 		return err
 	}
@@ -129,7 +129,7 @@ func (d *devCluster) ensureImage(ctx context.Context, name string) error {
 		return nil
 	}
 
-	e, err := engine.NewDocker("")
+	e, err := docker.NewDocker("")
 	if err != nil {
 		return err
 	}
