@@ -59,13 +59,13 @@ func newEngine(c Config) (containerEngine, error) {
 	if err != nil {
 		return nil, fmt.Errorf("data directory: %w", err)
 	}
-	return process.OpenProcess(process.ProcessConfig{Dir: dir, Binaries: c.ProcessImages, KeepUser: true})
+	return process.Open(process.Config{Dir: dir, Binaries: c.ProcessImages, KeepUser: true})
 }
 
 func processDir(c Config) (string, error) { return filepath.Abs(filepath.Join(c.DataDir, "processes")) }
 
 func newDocker(c Config) (containerEngine, error) {
-	d, err := docker.NewDocker("")
+	d, err := docker.New("")
 	if err != nil {
 		return nil, err
 	}
@@ -79,7 +79,7 @@ type runnerEngineAdapter struct{ containerEngine }
 
 // RemoveAll removes a directory that containers have written to, even without root.
 func (e runnerEngineAdapter) RemoveAll(ctx context.Context, dir string) error {
-	if d, ok := e.containerEngine.(*docker.Docker); ok {
+	if d, ok := e.containerEngine.(*docker.Engine); ok {
 		return d.RemoveAll(ctx, dir)
 	}
 	return os.RemoveAll(dir)
@@ -87,7 +87,7 @@ func (e runnerEngineAdapter) RemoveAll(ctx context.Context, dir string) error {
 
 // AdoptVolumes does nothing for processes, which have no anonymous volumes.
 func (e runnerEngineAdapter) AdoptVolumes(ctx context.Context, id string) error {
-	if d, ok := e.containerEngine.(*docker.Docker); ok {
+	if d, ok := e.containerEngine.(*docker.Engine); ok {
 		return d.AdoptVolumes(ctx, id)
 	}
 	return nil
@@ -95,7 +95,7 @@ func (e runnerEngineAdapter) AdoptVolumes(ctx context.Context, id string) error 
 
 // spareCreator returns nil for the process engine, which cannot create a container ahead of time.
 func spareCreator(eng containerEngine) func(context.Context, string, runner.Spec) error {
-	d, ok := eng.(*docker.Docker)
+	d, ok := eng.(*docker.Engine)
 	if !ok {
 		return nil
 	}
@@ -104,7 +104,7 @@ func spareCreator(eng containerEngine) func(context.Context, string, runner.Spec
 
 // imagePinner returns nil for processes, which have no images.
 func imagePinner(eng containerEngine) func(context.Context, string, string, map[string]string) error {
-	d, ok := eng.(*docker.Docker)
+	d, ok := eng.(*docker.Engine)
 	if !ok {
 		return nil
 	}
@@ -113,7 +113,7 @@ func imagePinner(eng containerEngine) func(context.Context, string, string, map[
 
 // keepingStopper returns nil for processes, which are never taken for workers.
 func keepingStopper(eng containerEngine) func(context.Context, string, time.Duration) (bool, error) {
-	d, ok := eng.(*docker.Docker)
+	d, ok := eng.(*docker.Engine)
 	if !ok {
 		return nil
 	}
@@ -122,8 +122,8 @@ func keepingStopper(eng containerEngine) func(context.Context, string, time.Dura
 
 // listenerDetector returns nil for processes, which use the host's network.
 func listenerDetector(eng containerEngine, clusterID func() string,
-	listens func(*docker.Docker, context.Context, string, int) bool) func(context.Context, fsm.Container, int) bool {
-	d, ok := eng.(*docker.Docker)
+	listens func(*docker.Engine, context.Context, string, int) bool) func(context.Context, fsm.Container, int) bool {
+	d, ok := eng.(*docker.Engine)
 	if !ok {
 		return nil
 	}
@@ -136,7 +136,7 @@ func listenerDetector(eng containerEngine, clusterID func() string,
 // socketObserver sees nothing of processes, which use the host's network.
 func socketObserver(eng containerEngine, clusterID func() string) func(context.Context, fsm.Container) (bool, bool) {
 	return func(ctx context.Context, row fsm.Container) (listens, known bool) {
-		d, ok := eng.(*docker.Docker)
+		d, ok := eng.(*docker.Engine)
 		if !ok {
 			return false, false
 		}
@@ -147,7 +147,7 @@ func socketObserver(eng containerEngine, clusterID func() string) func(context.C
 // isConfined reports whether the engine is Docker's snap, and dir is outside the directories that the snap can mount.
 func isConfined(eng containerEngine, dir string) bool {
 	const snapData = "/snap/docker/" // below /var, which may be a link to another disk
-	d, ok := eng.(*docker.Docker)
+	d, ok := eng.(*docker.Engine)
 	if !ok || !strings.Contains(d.Root(), snapData) {
 		return false
 	}
@@ -157,7 +157,7 @@ func isConfined(eng containerEngine, dir string) bool {
 
 // removeProjectNetworks does nothing for processes, which use the host's network.
 func removeProjectNetworks(ctx context.Context, eng containerEngine, cluster, node string) error {
-	if d, ok := eng.(*docker.Docker); ok {
+	if d, ok := eng.(*docker.Engine); ok {
 		return network.RemoveProjectNetworks(ctx, d, cluster, node)
 	}
 	return nil

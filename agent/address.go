@@ -152,7 +152,7 @@ func (c Config) clientAddrs() []string {
 }
 
 func (c Config) networkConfig(eng containerEngine) network.Config {
-	d, _ := eng.(*docker.Docker)
+	d, _ := eng.(*docker.Engine)
 	pools, _ := network.ParseSubnetPools(c.ProjectSubnets) // checked by Validate
 	return network.Config{
 		NodeID: c.NodeID, Addr: c.Addr, DataDir: c.DataDir, ProxyAddr: c.ProxyAddr, TLSAddr: c.Requests.TLSAddr,

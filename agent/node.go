@@ -207,8 +207,8 @@ func (n *Node) wireContainers(eng containerEngine) {
 		CheckFrom: m.Peers.CheckFrom, GossipKey: m.Keyring.NewGossipKey, Issuer: n.certificates, Logger: cfg.Logger, Registry: cfg.Registry,
 		ObserveReboot: n.reboots.Observe, Reconciled: n.runner.Ready, HasImage: n.images.HasImage,
 		PeerDelay:         m.Timings.PeerDelay,
-		ListensOnLoopback: listenerDetector(eng, m.Identity.ClusterID, (*docker.Docker).ListensOnLoopback),
-		ListensOnNetwork:  listenerDetector(eng, m.Identity.ClusterID, (*docker.Docker).ListensOnNetwork),
+		ListensOnLoopback: listenerDetector(eng, m.Identity.ClusterID, (*docker.Engine).ListensOnLoopback),
+		ListensOnNetwork:  listenerDetector(eng, m.Identity.ClusterID, (*docker.Engine).ListensOnNetwork),
 
 		DialAddr: n.rowAddr, Dial: probe.DialWith(n.monitor.Dial),
 		Unseal: m.Keyring.Unseal, Exec: n.exec.HealthCommandRunner(m.Keyring.Unseal),

@@ -42,7 +42,7 @@ func ServeWatchdog(ctx context.Context, conn io.ReadWriteCloser, log *slog.Logge
 			return nil, err
 		}
 		if settings.ProcessDir != "" {
-			return watchdogEngine(func() (containerEngine, error) { return process.PeekProcesses(settings.ProcessDir) }), nil
+			return watchdogEngine(func() (containerEngine, error) { return process.Peek(settings.ProcessDir) }), nil
 		}
 		for _, kv := range settings.Env {
 			key, value, _ := strings.Cut(kv, "=")
@@ -50,7 +50,7 @@ func ServeWatchdog(ctx context.Context, conn io.ReadWriteCloser, log *slog.Logge
 				return nil, err
 			}
 		}
-		d, err := docker.NewDocker("")
+		d, err := docker.New("")
 		return watchdogEngine(func() (containerEngine, error) { return d, nil }), err
 	}, log)
 }

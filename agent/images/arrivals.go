@@ -33,7 +33,7 @@ const damagedImageAdvice = "see docs/troubleshooting.md, 'Damaged image'"
 type arrivals struct {
 	dir    string
 	boot   string // see disk.BootID
-	docker *docker.Docker
+	docker *docker.Engine
 	log    *slog.Logger
 
 	mu           sync.Mutex

@@ -41,7 +41,7 @@ func TestFrozenEngineResolvesOnlyWhatTheStateKnows(t *testing.T) {
 			}))
 			defer frozen.Close()
 
-			d, err := docker.NewDocker("tcp://" + frozen.Listener.Addr().String())
+			d, err := docker.New("tcp://" + frozen.Listener.Addr().String())
 			if err != nil {
 				t.Fatal(err)
 			}

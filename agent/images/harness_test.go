@@ -95,7 +95,7 @@ func (c *imageCluster) Fetch(ctx context.Context, node, key string, skipLayers i
 func (c *imageCluster) addNode(id string, kind testutil.EngineKind) *imageNode {
 	t := c.t
 	n := &imageNode{engine: testutil.EngineForTest(t, kind)}
-	d, err := docker.NewDocker(n.engine.Host)
+	d, err := docker.New(n.engine.Host)
 	if err == nil {
 		err = d.Ping(t.Context())
 	}

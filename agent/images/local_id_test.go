@@ -29,7 +29,7 @@ func TestLocalIDAsksTheEngine(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer exec.Command("docker", "rmi", image).Run()
-	if s.docker, err = docker.NewDocker(""); err != nil {
+	if s.docker, err = docker.New(""); err != nil {
 		t.Fatal(err)
 	}
 	defer s.docker.Close()

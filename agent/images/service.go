@@ -37,7 +37,7 @@ const layerQueryTimeout = 10 * time.Second
 type Service struct {
 	node          string
 	useRegistries bool           // false with --registries=off
-	docker        *docker.Docker // nil with the process engine
+	docker        *docker.Engine // nil with the process engine
 	credentials   *registry.Keychain
 	Store         *imagestore.Store
 	state         func() *fsm.State
@@ -51,7 +51,7 @@ type Config struct {
 	DataDir       string
 	UseRegistries bool
 	Member        *cluster.Member
-	Engine        any         // *docker.Docker or *process.Process
+	Engine        any         // *docker.Engine or *process.Engine
 	Settled       func() bool // reports whether the runner has reconciled
 	Logger        *slog.Logger
 }
@@ -73,9 +73,9 @@ func New(life context.Context, c Config) *Service {
 
 	var store imagestore.Engine
 	switch eng := c.Engine.(type) {
-	case *docker.Docker:
+	case *docker.Engine:
 		store = s.useDocker(eng, &cfg)
-	case *process.Process:
+	case *process.Engine:
 		cfg.ProcessEngine, store = true, processImages{eng}
 	}
 	s.Store = imagestore.New(cfg, cluster.CommittedViews{Views: m.Views}, m.Proposer, store, s, s)
@@ -83,7 +83,7 @@ func New(life context.Context, c Config) *Service {
 }
 
 // useDocker adds what depends on a Docker Engine to the image store's configuration.
-func (s *Service) useDocker(d *docker.Docker, cfg *imagestore.Config) imagestore.Engine {
+func (s *Service) useDocker(d *docker.Engine, cfg *imagestore.Config) imagestore.Engine {
 	s.docker = d
 	ownDisks := cfg.Disks
 	cfg.Disks = func() []string { return append(ownDisks(), d.DataDirs()...) }
@@ -101,7 +101,7 @@ func clusterRepository(cluster string) string { return "orch/" + cluster[:min(6,
 // RemoveAll removes the images of a cluster that this node has left, except those that a
 // container uses.
 func RemoveAll(ctx context.Context, eng any, cluster string) error {
-	d, ok := eng.(*docker.Docker)
+	d, ok := eng.(*docker.Engine)
 	if !ok {
 		return nil
 	}
@@ -114,7 +114,7 @@ func RemoveAll(ctx context.Context, eng any, cluster string) error {
 
 // dockerImages adapts a Docker Engine to images.Engine. It never reports what an interrupted arrival has left.
 type dockerImages struct {
-	*docker.Docker
+	*docker.Engine
 	arrivals *arrivals
 }
 
@@ -122,31 +122,31 @@ func (d dockerImages) Names(ctx context.Context, repository string) ([]string, e
 	if err := d.arrivals.discardInterrupted(ctx); err != nil {
 		return nil, err
 	}
-	return d.Docker.Names(ctx, repository)
+	return d.Engine.Names(ctx, repository)
 }
 
 func (d dockerImages) CountBaseLayers(ctx context.Context, layers []string) (int, error) {
 	if err := d.arrivals.discardInterrupted(ctx); err != nil {
 		return 0, err
 	}
-	return d.Docker.CountBaseLayers(ctx, layers)
+	return d.Engine.CountBaseLayers(ctx, layers)
 }
 
 func (d dockerImages) Image(ctx context.Context, name string) (imagestore.LocalImage, error) {
 	if err := d.arrivals.checkName(ctx, name); err != nil {
 		return imagestore.LocalImage{}, err
 	}
-	i, err := d.Docker.Image(ctx, name)
+	i, err := d.Engine.Image(ctx, name)
 	return imagestore.LocalImage(i), err
 }
 
 // Untag also checks the result, because the engine succeeds whether or not it deleted the image.
 func (d dockerImages) Untag(ctx context.Context, name string) error {
-	before, err := d.Docker.Image(ctx, name)
+	before, err := d.Engine.Image(ctx, name)
 	if err != nil || before.ID == "" {
 		return err
 	}
-	if err := d.Docker.Untag(ctx, name); err != nil {
+	if err := d.Engine.Untag(ctx, name); err != nil {
 		return err
 	}
 	if named, err := d.HasImage(ctx, name); err != nil || named {
@@ -160,7 +160,7 @@ func (d dockerImages) Untag(ctx context.Context, name string) error {
 
 // processImages adapts the process engine to images.Engine. Its images are executables, which
 // cannot be transferred.
-type processImages struct{ *process.Process }
+type processImages struct{ *process.Engine }
 
 var errProcessEngine = errors.New("this node uses the process engine, which has no images")
 

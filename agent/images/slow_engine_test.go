@@ -36,7 +36,7 @@ func relayEngine(t *testing.T, n *imageNode) (*Service, *atomic.Value) {
 		}
 	}))
 	t.Cleanup(relay.Close)
-	d, err := docker.NewDocker("tcp://" + relay.Listener.Addr().String())
+	d, err := docker.New("tcp://" + relay.Listener.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}

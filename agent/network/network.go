@@ -22,7 +22,7 @@ type Config struct {
 	NodeID, Addr, DataDir                                          string
 	ProxyAddr, TLSAddr, APIAddr, RaftAddr, GossipAddr, MetricsAddr string
 
-	Engine        *docker.Docker // nil with the process engine
+	Engine        *docker.Engine // nil with the process engine
 	SubnetPools   []netip.Prefix // for the networks of projects; nil selects the default
 	HasTLSFiles   bool           // --tls-cert is set
 	Deferral      *PortDeferral

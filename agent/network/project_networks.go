@@ -310,7 +310,7 @@ func (pn *projectNetworks) sweep(ctx context.Context) error {
 }
 
 // RemoveProjectNetworks removes the networks of a node that has no containers.
-func RemoveProjectNetworks(ctx context.Context, d *docker.Docker, cluster, node string) error {
+func RemoveProjectNetworks(ctx context.Context, d *docker.Engine, cluster, node string) error {
 	networks, err := d.Networks(ctx, ownerLabels(cluster, node))
 	for _, network := range networks {
 		err = errors.Join(err, d.RemoveNetwork(ctx, network.ID))

@@ -17,7 +17,7 @@ import (
 )
 
 // engineWithDuplicates has the networks extra and wiki under one name, which Docker 25 and later cannot have.
-func engineWithDuplicates(t *testing.T, inUse []string, removed chan<- string) *docker.Docker {
+func engineWithDuplicates(t *testing.T, inUse []string, removed chan<- string) *docker.Engine {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Api-Version", "1.41")
 		switch id := path.Base(r.URL.Path); {
@@ -33,7 +33,7 @@ func engineWithDuplicates(t *testing.T, inUse []string, removed chan<- string) *
 		}
 	}))
 	t.Cleanup(server.Close)
-	d, err := docker.NewDocker("tcp://" + server.Listener.Addr().String())
+	d, err := docker.New("tcp://" + server.Listener.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}

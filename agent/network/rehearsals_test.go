@@ -98,9 +98,9 @@ func TestRehearsalCallsOnlyItselfAndHasNoOtherCaller(t *testing.T) {
 func TestNodeWithoutRulesRefusesOnlyRehearsals(t *testing.T) {
 	for want, configure := range map[string]func(*Network){
 		"plain processes": func(*Network) {},
-		"need root":       func(n *Network) { n.cfg.Engine = &docker.Docker{} },
+		"need root":       func(n *Network) { n.cfg.Engine = &docker.Engine{} },
 		"--firewall off": func(n *Network) {
-			n.cfg.Engine, n.cfg.FirewallOff, n.Redirect = &docker.Docker{}, true, &portRedirect{}
+			n.cfg.Engine, n.cfg.FirewallOff, n.Redirect = &docker.Engine{}, true, &portRedirect{}
 		},
 	} {
 		n := restartedNetwork(t, twoProjectState(t, rehearsalCommands()...))

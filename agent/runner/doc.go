@@ -28,7 +28,9 @@
 //     volume_gate.go and volume_lease.go hold it back while a volume is frozen or lacks its lease.
 //
 // Other containers have their own files: tasks.go for before commands, jobs.go for runs of jobs,
-// one_off.go for one-off commands, spare.go for containers that are created in advance, and
-// image_pins.go for containers that keep an image from being pruned. shutdown.go stops queue workers when the
-// machine shuts down.
+// one_off.go for one-off commands, verify.go for checks of backups, spare.go for containers that are
+// created in advance, and image_pins.go for containers that keep an image from being pruned. freeze.go
+// pauses the users of a volume for a copy, and shutdown.go stops queue workers when the machine shuts down.
+//
+// engine.go has what the runner needs of a container engine. The engines are in the directory engine.
 package runner

@@ -45,7 +45,7 @@ func TestOutputOfAProcessIsFollowedAndKept(t *testing.T) {
 	if err := os.WriteFile(script, []byte("#!/bin/sh\necho one\necho two\nexec /bin/sleep 600\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	eng, err := process.OpenProcess(process.ProcessConfig{Dir: t.TempDir(), Binaries: map[string]string{"script": "/bin/sh"}, KeepUser: true})
+	eng, err := process.Open(process.Config{Dir: t.TempDir(), Binaries: map[string]string{"script": "/bin/sh"}, KeepUser: true})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -100,6 +100,7 @@ type OwnedFile struct {
 	KeepModes bool // Mode is ignored, and Path may be a directory
 }
 
+// AwaitSlot calls WaitForSlot, if it is set.
 func (s Spec) AwaitSlot() error {
 	if s.WaitForSlot == nil {
 		return nil
@@ -148,7 +149,7 @@ type Container struct {
 	// ImageID and Fingerprint identify the image that it was started from. See Image.
 	ImageID, Fingerprint string
 	// AnonymousVolumes is true if it has data that must be adopted when it exits. See
-	// Docker.AdoptVolumes.
+	// docker.Engine.AdoptVolumes.
 	AnonymousVolumes bool
 }
 
@@ -203,9 +204,14 @@ const Resync = "resync"
 // that exit at once, with a kill and a die event each.
 const EventBuffer = 256
 
+// SendEvent sends an event, unless ctx is done first.
 func SendEvent(ctx context.Context, out chan<- Event, e Event) {
 	select {
 	case out <- e:
 	case <-ctx.Done():
 	}
 }
+
+// UsageReader returns the CPU time that a container has used since it started, and its memory in
+// bytes. As in 'docker stats', the memory excludes the inactive file cache.
+type UsageReader = func(context.Context) (cpu time.Duration, memory uint64, err error)

@@ -71,6 +71,7 @@ func NumericUser(user string) (uid, gid int, ok bool) {
 	return int(a), int(b), true
 }
 
+// AllLabels returns Labels together with InfoLabels.
 func (s Spec) AllLabels() map[string]string {
 	labels := map[string]string{}
 	maps.Copy(labels, s.Labels)

@@ -16,6 +16,7 @@ func IsInAny(path string, dirs []string) bool {
 	return slices.ContainsFunc(dirs, func(dir string) bool { return strings.HasPrefix(path+"/", dir+"/") })
 }
 
+// IsVolume reports whether the mount is a volume; see Mount.
 func (m Mount) IsVolume() bool {
 	isVolumeByDefault := !m.MustExist && !m.ReadOnly && !m.Copy
 	return m.Volume || isVolumeByDefault

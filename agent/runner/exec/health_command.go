@@ -39,7 +39,7 @@ func (e *Service) runUnlessFrozen(ctx context.Context, row fsm.Container, comman
 
 // runHealthCommand runs the image's HEALTHCHECK if there is no command.
 func (e *Service) runHealthCommand(ctx context.Context, name string, command []string) (control.ExecResult, error) {
-	if d, ok := e.Engine.(*docker.Docker); ok && len(command) == 0 {
+	if d, ok := e.Engine.(*docker.Engine); ok && len(command) == 0 {
 		var err error
 		if command, err = d.HealthCommand(ctx, name); err != nil {
 			return control.ExecResult{}, err

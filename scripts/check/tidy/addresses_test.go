@@ -13,7 +13,10 @@ const reserveAdvice = "use testutil.ReserveAddr, ReservePort, ReserveNetwork or 
 
 // isTestCode reports whether a file is a test, or code that tests and benchmarks run on this machine.
 func (f goFile) isTestCode() bool {
-	dirs := []string{"scripts/testkit/testutil", "scripts/testkit/testcluster", "scripts/bench", "scripts/run/with-engine"}
+	dirs := []string{
+		"scripts/testkit/testutil", "scripts/testkit/testcluster", "scripts/testkit/enginetest", "scripts/bench",
+		"scripts/run/with-engine",
+	}
 	return f.isTestOrFixture() || slices.ContainsFunc(dirs, func(dir string) bool { return isUnder(f.dir, dir) })
 }
 

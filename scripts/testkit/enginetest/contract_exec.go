@@ -26,7 +26,8 @@ func testExecReturnsResult(t *testing.T, b Fixture) {
 		!strings.Contains(got.Output, "no such file") {
 		t.Errorf("missing program: got %+v, %v; want a failure that names the cause", got, err)
 	}
-	if _, err := b.Exec(t.Context(), "no-such-container", []string{b.ProgramPath, "0"}); !errors.Is(err, engine.ErrNotFound) {
+	if _, err := b.Exec(t.Context(), "no-such-container", []string{b.ProgramPath, "0"}); !errors.Is(err,
+		engine.ErrNotFound) {
 		t.Errorf("missing container: err = %v, want ErrNotFound", err)
 	}
 }

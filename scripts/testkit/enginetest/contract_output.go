@@ -1,7 +1,6 @@
 package enginetest
 
 import (
-	"bytes"
 	"context"
 	"os"
 	"path/filepath"
@@ -13,24 +12,6 @@ import (
 	"orch/agent/runner/engine"
 	"orch/scripts/testkit/testutil"
 )
-
-// SyncBuffer is a buffer that may be read while it is being written.
-type SyncBuffer struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
-}
-
-func (b *SyncBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.Write(p)
-}
-
-func (b *SyncBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.String()
-}
 
 func testLogsFollowAndTail(t *testing.T, b Fixture) {
 	s := b.Spec(t)

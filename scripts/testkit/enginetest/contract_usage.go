@@ -28,7 +28,8 @@ func testUsage(t *testing.T, b Fixture) {
 	}
 	after, memory, err := read(t.Context())
 	if err != nil || before > between || between > after || memory < 64<<10 || memory > 1<<30 {
-		t.Errorf("CPU times %v, %v, %v and %d bytes, %v; want ascending times and a small program's memory", before, between, after, memory, err)
+		t.Errorf("CPU times %v, %v, %v and %d bytes, %v; want ascending times and a small program's memory", before,
+			between, after, memory, err)
 	}
 }
 

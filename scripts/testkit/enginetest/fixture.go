@@ -1,11 +1,16 @@
 package enginetest
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"path/filepath"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -63,6 +68,7 @@ func HTTPGet(addr, path string) (string, error) {
 	return string(body), err
 }
 
+// WaitForHello waits until the test service of that name responds at addr.
 func WaitForHello(t *testing.T, addr, name string) {
 	t.Helper()
 	testutil.WaitFor(t, "a response from "+name+" at "+addr, func() bool {
@@ -73,3 +79,81 @@ func WaitForHello(t *testing.T, addr, name string) {
 
 // HostAddr returns the address at which a spec is published.
 func HostAddr(s engine.Spec) string { return net.JoinHostPort(s.HostIP, fmt.Sprint(s.HostPort)) }
+
+// Spec returns a spec with a name unique to this test and a free port. The container is removed
+// when the test ends.
+func (f Fixture) Spec(t *testing.T, env ...string) engine.Spec {
+	t.Helper()
+	name := "orch-engine-" + Service.RunID + "-" + strings.ToLower(filepath.Base(t.Name()))
+	s := engine.Spec{
+		Name: name, Image: f.Image, Env: append([]string{"WHO=" + name}, env...),
+		Labels: map[string]string{"orch.test": Service.RunID, "case": t.Name()},
+		HostIP: Service.Addr, HostPort: testutil.ReservePort(), ContainerPort: 8000,
+		MemoryBytes: 64 << 20, NanoCPUs: 1e9, PidsLimit: 64,
+	}
+	t.Cleanup(func() { f.MustKill(t, s.Name) })
+	return s
+}
+
+// MustKill kills a container, even after the test has ended.
+func (f Fixture) MustKill(t *testing.T, id string) {
+	if err := f.Kill(context.WithoutCancel(t.Context()), id); err != nil {
+		t.Error(err)
+	}
+}
+
+// MustStop stops a container. It fails the test instead of waiting for a grace period of an hour.
+func (f Fixture) MustStop(t *testing.T, id string, grace time.Duration) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	if err := f.Stop(ctx, id, grace); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// MustRun runs a container, or ends the test.
+func (f Fixture) MustRun(t *testing.T, s engine.Spec) engine.Container {
+	t.Helper()
+	c, err := f.Run(t.Context(), s)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+// State returns the state of a container.
+func (f Fixture) State(t *testing.T, id string) string {
+	t.Helper()
+	c, err := f.Inspect(t.Context(), id)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c.State
+}
+
+// WantRemoved ends the test if the container still exists.
+func (f Fixture) WantRemoved(t *testing.T, id string) {
+	t.Helper()
+	if c, err := f.Inspect(t.Context(), id); !errors.Is(err, engine.ErrNotFound) {
+		t.Fatalf("inspect of a removed container: %+v, %v; want ErrNotFound", c, err)
+	}
+}
+
+// SyncBuffer is a buffer that may be read while it is being written.
+type SyncBuffer struct {
+	mu  sync.Mutex
+	buf bytes.Buffer
+}
+
+func (b *SyncBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.buf.Write(p)
+}
+
+func (b *SyncBuffer) String() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.buf.String()
+}

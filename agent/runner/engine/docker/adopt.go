@@ -90,8 +90,9 @@ func (all *adoptionGroup) cancelAll() {
 }
 
 // hasAnonymous reports whether a container may have data that needs adoption.
-func (d *Docker) hasAnonymous(c engine.Container, mounts []container.MountPoint) bool {
-	return c.State != engine.StateCreated && slices.ContainsFunc(mounts, isAnonymous) && d.volumes.keepDir(c.Labels) != ""
+func (d *Engine) hasAnonymous(c engine.Container, mounts []container.MountPoint) bool {
+	return c.State != engine.StateCreated && slices.ContainsFunc(mounts, isAnonymous) &&
+		d.volumes.keepDir(c.Labels) != ""
 }
 
 // isAnonymous reports whether m is an anonymous volume. orch never mounts named Docker volumes, so
@@ -102,13 +103,13 @@ func isAnonymous(m container.MountPoint) bool { return m.Type == mount.TypeVolum
 // replacement will find it. The container is not removed. Kill and Stop also do this, and remove
 // nothing if it fails. A copy that outlasts ctx continues until Close, and the next call waits for
 // it.
-func (d *Docker) AdoptVolumes(ctx context.Context, id string) error {
+func (d *Engine) AdoptVolumes(ctx context.Context, id string) error {
 	_, err := d.adoptVolumes(ctx, id)
 	return err
 }
 
 // adoptVolumes returns the names of the anonymous volumes that now have a record.
-func (d *Docker) adoptVolumes(ctx context.Context, id string) (names []string, err error) {
+func (d *Engine) adoptVolumes(ctx context.Context, id string) (names []string, err error) {
 	if d.volumes.KeepIn == nil {
 		return nil, nil
 	}
@@ -173,7 +174,7 @@ func layoutOf(c container.InspectResponse) (l volumeLayout) {
 }
 
 // killAndWait kills a container's process, if it has one, and waits until Docker has seen it exit.
-func (d *Docker) killAndWait(ctx context.Context, id string) error {
+func (d *Engine) killAndWait(ctx context.Context, id string) error {
 	killErr := d.api().ContainerKill(ctx, id, "KILL") // fails if it has already exited
 	exited, failed := d.api().ContainerWait(ctx, id, container.WaitConditionNotRunning)
 	select {
@@ -184,13 +185,13 @@ func (d *Docker) killAndWait(ctx context.Context, id string) error {
 	}
 }
 
-func (d *Docker) recordPath(volume string) string {
+func (d *Engine) recordPath(volume string) string {
 	return filepath.Join(d.volumes.Dir, adoptedDir, volume)
 }
 
 // adoptVolume copies one anonymous volume of an exited container. If the destination already has
 // data, both are kept and the anonymous volume stays in Docker.
-func (d *Docker) adoptVolume(ctx context.Context, c container.InspectResponse, m container.MountPoint) error {
+func (d *Engine) adoptVolume(ctx context.Context, c container.InspectResponse, m container.MountPoint) error {
 	if !isMissing(d.recordPath(m.Name)) {
 		return nil
 	}
@@ -247,7 +248,7 @@ func (d *Docker) adoptVolume(ctx context.Context, c container.InspectResponse, m
 
 // checkNestedFree returns errOccupied if the path of a nested VOLUME must not be filled. Replacing
 // the mount point of a running container would detach that container's own anonymous volume.
-func (d *Docker) checkNestedFree(ctx context.Context, n nestedVolume) error {
+func (d *Engine) checkNestedFree(ctx context.Context, n nestedVolume) error {
 	if isMissing(n.volume.Source) {
 		return fmt.Errorf("volume %s is gone, or %w", n.volume.Source, errOccupied)
 	}
@@ -262,7 +263,7 @@ func (d *Docker) checkNestedFree(ctx context.Context, n nestedVolume) error {
 
 // anonymousHolders lists the containers that have the same volume and, at the nested VOLUME, an
 // anonymous volume that will be adopted.
-func (d *Docker) anonymousHolders(ctx context.Context, n nestedVolume) ([]container.Summary, error) {
+func (d *Engine) anonymousHolders(ctx context.Context, n nestedVolume) ([]container.Summary, error) {
 	list, err := d.api().ContainerList(ctx, container.ListOptions{All: true, Filters: filters.NewArgs(filters.Arg("volume", n.target))})
 	if err != nil {
 		return nil, fmt.Errorf("list containers: %w", classify(err))
@@ -278,7 +279,7 @@ func (d *Docker) anonymousHolders(ctx context.Context, n nestedVolume) ([]contai
 
 // copyVolume makes dockerd copy a Docker volume into a staging directory, and flushes it. It needs
 // two helpers, because Docker locks a container while it reads from it.
-func (d *Docker) copyVolume(ctx context.Context, image imageConfig, volume, staged string) error {
+func (d *Engine) copyVolume(ctx context.Context, image imageConfig, volume, staged string) error {
 	source := mount.Mount{Type: mount.TypeVolume, Source: volume, Target: helperMount, VolumeOptions: &mount.VolumeOptions{NoCopy: true}}
 	destination := mount.Mount{Type: mount.TypeBind, Source: staged, Target: helperMount}
 	err := d.withHelper(ctx, image, staged, []mount.Mount{source}, func(from string) error {
@@ -299,7 +300,7 @@ func (d *Docker) copyVolume(ctx context.Context, image imageConfig, volume, stag
 
 // releaseAdopted removes the copied anonymous volumes of a removed container, and the records of
 // all its anonymous volumes.
-func (d *Docker) releaseAdopted(ctx context.Context, names []string) {
+func (d *Engine) releaseAdopted(ctx context.Context, names []string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeTimeout)
 	defer cancel()
 	for _, name := range names {

@@ -18,7 +18,7 @@ import (
 
 // Attach runs an interactive command in a running container and returns its exit code. The command
 // is killed when ctx is done.
-func (d *Docker) Attach(ctx context.Context, id string, s engine.Session) (code int, err error) {
+func (d *Engine) Attach(ctx context.Context, id string, s engine.Session) (code int, err error) {
 	code, _, err = d.runExec(ctx, id, s)
 	return code, err
 }

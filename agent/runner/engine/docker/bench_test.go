@@ -17,7 +17,7 @@ func BenchmarkDocker(b *testing.B) {
 	if enginetest.Service.Image == "" {
 		testutil.Missing(b, "no Docker Engine here")
 	}
-	d, err := NewDocker("")
+	d, err := New("")
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -32,7 +32,8 @@ func BenchmarkDocker(b *testing.B) {
 	spec := func(i int) engine.Spec {
 		name := fmt.Sprintf("orch-engine-%s-bench-%d", enginetest.Service.RunID, i)
 		return engine.Spec{
-			Name: name, Image: enginetest.Service.Image, Labels: map[string]string{"orch.test": enginetest.Service.RunID},
+			Name: name, Image: enginetest.Service.Image,
+			Labels: map[string]string{"orch.test": enginetest.Service.RunID},
 			HostIP: enginetest.Service.Addr, HostPort: 18999, ContainerPort: 8000, MemoryBytes: 64 << 20, NanoCPUs: 1e9,
 		}
 	}

@@ -24,7 +24,7 @@ const (
 
 // removeTransferLeases ends the leases that transfers have taken since that time. The lease of one that was
 // interrupted would keep its layers for up to a day.
-func (d *Docker) removeTransferLeases(ctx context.Context, info *system.ContainerdInfo, since time.Time) error {
+func (d *Engine) removeTransferLeases(ctx context.Context, info *system.ContainerdInfo, since time.Time) error {
 	ctr, err := findContainerd(info, d.api().DaemonHost())
 	if err != nil {
 		return err

@@ -28,14 +28,14 @@ const (
 // UsesContainerdStore reports whether the engine keeps its images in containerd, as of the last
 // call that reached it. There an image's ID is the digest of its manifest or index, and an
 // image is deleted when it loses its last name, even while a container runs from it.
-func (d *Docker) UsesContainerdStore() bool {
+func (d *Engine) UsesContainerdStore() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.containerdStore
 }
 
 // DataDirs lists the directories that hold images and containers. They may be on another host.
-func (d *Docker) DataDirs() []string {
+func (d *Engine) DataDirs() []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.containerdRoot == "" {
@@ -58,7 +58,7 @@ func systemContainerdRoot(info *system.ContainerdInfo, configFile string) string
 
 // unpackedSize adds up the layers of an image in the containerd store, or returns 0 if that
 // fails. The size from inspect is the compressed one there, or the sum of both.
-func (d *Docker) unpackedSize(ctx context.Context, id string) int64 {
+func (d *Engine) unpackedSize(ctx context.Context, id string) int64 {
 	d.mu.Lock()
 	size := d.unpackedSizes[id]
 	d.mu.Unlock()
@@ -87,7 +87,7 @@ func (d *Docker) unpackedSize(ctx context.Context, id string) int64 {
 }
 
 // LastTagged returns when an image last got a name: by a build, a pull, a load or a tag.
-func (d *Docker) LastTagged(ctx context.Context, name string) (time.Time, error) {
+func (d *Engine) LastTagged(ctx context.Context, name string) (time.Time, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	if err := d.connect(ctx); err != nil {
@@ -102,7 +102,7 @@ func (d *Docker) LastTagged(ctx context.Context, name string) (time.Time, error)
 
 // NeverPulled reports whether the engine knows that an image in the containerd store was built or
 // loaded, and has not been in a registry. It is false if the engine is too old to tell, or fails.
-func (d *Docker) NeverPulled(ctx context.Context, id string) bool {
+func (d *Engine) NeverPulled(ctx context.Context, id string) bool {
 	d.mu.Lock()
 	supported := d.containerdStore && versions.GreaterThanOrEqualTo(d.apiVersion, identityAPIVersion)
 	d.mu.Unlock()

@@ -23,10 +23,10 @@ import (
 	"orch/scripts/testkit/testutil"
 )
 
-func dockerOfKind(t *testing.T, kind testutil.EngineKind) (*Docker, *testutil.Engine) {
+func dockerOfKind(t *testing.T, kind testutil.EngineKind) (*Engine, *testutil.Engine) {
 	t.Helper()
 	e := testutil.EngineForTest(t, kind)
-	d, err := NewDocker(e.Host)
+	d, err := New(e.Host)
 	if err != nil {
 		t.Fatal(err)
 	}

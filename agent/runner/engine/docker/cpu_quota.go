@@ -14,7 +14,7 @@ const defaultNanoCPUs = 1e9
 
 // createContainer creates a container and returns its ID. Docker refuses any CPU limit where the
 // kernel has no CPU quota, so there the default limit is left out, and any other is an error.
-func (d *Docker) createContainer(ctx context.Context, cfg *container.Config, host *container.HostConfig, name string) (string, error) {
+func (d *Engine) createContainer(ctx context.Context, cfg *container.Config, host *container.HostConfig, name string) (string, error) {
 	created, err := d.api().ContainerCreate(ctx, cfg, host, nil, nil, name)
 	if host.NanoCPUs == 0 || !errdefs.IsInvalidArgument(err) {
 		return created.ID, err

@@ -38,7 +38,7 @@ func TestEngineWithoutCPUQuota(t *testing.T) {
 	dockerCLI(t, "load", "-i", archive)
 	b := dockerFixture(t)
 	var log bytes.Buffer
-	b.Engine.(*Docker).ConfigureVolumes(VolumeConfig{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	b.Engine.(*Engine).ConfigureVolumes(VolumeConfig{Logger: slog.New(slog.NewTextHandler(&log, nil))})
 
 	s := b.Spec(t)
 	s.NanoCPUs = 5e8

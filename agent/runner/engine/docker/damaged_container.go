@@ -16,7 +16,7 @@ const unknownExitCode = -1
 
 // inspectOrList inspects a container by its full ID or its name. Docker fails to do so if the layers are
 // damaged, but still lists and removes the container. The result then has what the list says.
-func (d *Docker) inspectOrList(ctx context.Context, id string) (container.InspectResponse, error) {
+func (d *Engine) inspectOrList(ctx context.Context, id string) (container.InspectResponse, error) {
 	inspected, inspectErr := d.api().ContainerInspect(ctx, id)
 	if !errdefs.IsInternal(inspectErr) {
 		return inspected, inspectErr

@@ -18,8 +18,8 @@ import (
 	"orch/agent/runner/engine"
 )
 
-// Docker runs containers on a Docker Engine.
-type Docker struct {
+// Engine runs containers on a Docker Engine.
+type Engine struct {
 	opts   []client.Opt
 	names  engine.NameLocks
 	spares spareSet
@@ -69,9 +69,9 @@ const (
 	connectRetryDelay = 100 * time.Millisecond
 )
 
-// NewDocker returns a client for the engine at host, such as unix:///var/run/docker.sock. If host
+// New returns a client for the engine at host, such as unix:///var/run/docker.sock. If host
 // is empty, DOCKER_HOST is used. It does not connect yet.
-func NewDocker(host string) (*Docker, error) {
+func New(host string) (*Engine, error) {
 	opts := []client.Opt{client.FromEnv, client.WithAPIVersionNegotiation()}
 	if host != "" {
 		opts = append(opts, client.WithHost(host))
@@ -82,7 +82,7 @@ func NewDocker(host string) (*Docker, error) {
 	if err != nil {
 		return nil, fmt.Errorf("docker client: %w", err)
 	}
-	return &Docker{opts: opts, cli: cli}, nil
+	return &Engine{opts: opts, cli: cli}, nil
 }
 
 // disableKeepAlives gives each request its own connection, so that none reaches an engine that is shutting down.
@@ -100,23 +100,23 @@ func disableKeepAlives(c *client.Client) error {
 }
 
 // api returns the current client.
-func (d *Docker) api() *client.Client {
+func (d *Engine) api() *client.Client {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.cli
 }
 
 // Name returns "docker".
-func (d *Docker) Name() string { return "docker" }
+func (d *Engine) Name() string { return "docker" }
 
 // Close cancels adoptions in progress and closes idle connections.
-func (d *Docker) Close() error {
+func (d *Engine) Close() error {
 	d.adoptions.cancelAll()
 	return d.api().Close()
 }
 
 // IsDesktop reports whether Ping has found Docker Desktop, whose bridge addresses this machine cannot reach.
-func (d *Docker) IsDesktop() bool {
+func (d *Engine) IsDesktop() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.desktop
@@ -126,7 +126,7 @@ func (d *Docker) IsDesktop() bool {
 // errors in its own negotiation and would continue with a version that an older engine rejects. It
 // also never raises its version, so an engine whose version has changed gets a new client. After a
 // broken connection, Ping also rereads the engine's configuration.
-func (d *Docker) Ping(ctx context.Context) error {
+func (d *Engine) Ping(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 
@@ -171,7 +171,7 @@ func (d *Docker) Ping(ctx context.Context) error {
 
 // negotiateVersion returns a client for the API version in p. known is true if that version was
 // already in use.
-func (d *Docker) negotiateVersion(p types.Ping) (cli *client.Client, known bool, err error) {
+func (d *Engine) negotiateVersion(p types.Ping) (cli *client.Client, known bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.apiVersion == p.APIVersion && d.apiVersion != "" {
@@ -191,14 +191,14 @@ func (d *Docker) negotiateVersion(p types.Ping) (cli *client.Client, known bool,
 
 // recordDisconnect records a broken connection. The engine may have been upgraded by the time it is
 // back.
-func (d *Docker) recordDisconnect() {
+func (d *Engine) recordDisconnect() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.disconnects++
 }
 
 // connect makes sure that the API version has been negotiated.
-func (d *Docker) connect(ctx context.Context) error {
+func (d *Engine) connect(ctx context.Context) error {
 	d.mu.Lock()
 	done := d.apiVersion != "" && d.checked == d.disconnects
 	d.mu.Unlock()
@@ -218,7 +218,7 @@ func (d *Docker) connect(ctx context.Context) error {
 }
 
 // Image resolves an image name on this engine. The result is zero if the image does not exist.
-func (d *Docker) Image(ctx context.Context, image string) (engine.Image, error) {
+func (d *Engine) Image(ctx context.Context, image string) (engine.Image, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 
@@ -246,7 +246,7 @@ func (d *Docker) Image(ctx context.Context, image string) (engine.Image, error) 
 }
 
 // HasImage reports whether the engine can run image without pulling it.
-func (d *Docker) HasImage(ctx context.Context, image string) (bool, error) {
+func (d *Engine) HasImage(ctx context.Context, image string) (bool, error) {
 	i, err := d.Image(ctx, image)
 	return i.ID != "", err
 }

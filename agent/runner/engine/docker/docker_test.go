@@ -39,7 +39,7 @@ func TestContract(t *testing.T) {
 
 // dialEngine connects to the engine under test, which DOCKER_HOST may name.
 func dialEngine(ctx context.Context) (net.Conn, error) {
-	d, err := NewDocker("")
+	d, err := New("")
 	if err != nil {
 		return nil, err
 	}
@@ -71,9 +71,9 @@ func newSocketForwarder(t *testing.T) *socketForwarder {
 	return f
 }
 
-func (f *socketForwarder) client(t *testing.T) *Docker {
+func (f *socketForwarder) client(t *testing.T) *Engine {
 	t.Helper()
-	d, err := NewDocker("unix://" + f.path)
+	d, err := New("unix://" + f.path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -323,7 +323,8 @@ func TestDockerContainerOptions(t *testing.T) {
 	s.Env, s.Tmpfs = []string{"WHO=" + s.Name, "DATA=/"}, nil
 	b.MustRun(t, s)
 	enginetest.WaitForHello(t, enginetest.HostAddr(s), s.Name)
-	if _, err := enginetest.HTTPGet(enginetest.HostAddr(s), "/write"); err == nil || !strings.Contains(err.Error(), "read-only") {
+	if _, err := enginetest.HTTPGet(enginetest.HostAddr(s), "/write"); err == nil ||
+		!strings.Contains(err.Error(), "read-only") {
 		t.Errorf("write to its image: %v", err)
 	}
 	b.MustKill(t, s.Name)
@@ -346,7 +347,8 @@ func TestDockerFileIsMountedReadOnly(t *testing.T) {
 	s.Mounts = []engine.Mount{{Source: source, Target: "/etc/app/written", ReadOnly: true}}
 	c := b.MustRun(t, s)
 	enginetest.WaitForHello(t, enginetest.HostAddr(s), s.Name)
-	if _, err := enginetest.HTTPGet(enginetest.HostAddr(s), "/write"); err == nil || !strings.Contains(err.Error(), "read-only") {
+	if _, err := enginetest.HTTPGet(enginetest.HostAddr(s), "/write"); err == nil ||
+		!strings.Contains(err.Error(), "read-only") {
 		t.Errorf("write to it: %v", err)
 	}
 	dockerCLI(t, "cp", c.ID+":/etc/app/written", got)

@@ -18,7 +18,7 @@ const eventsRetryDelay = 100 * time.Millisecond
 // Events returns the events of the containers that have all the labels. The engine's stream breaks
 // easily and may lose events. It is then reopened from where it stopped, and a Resync event tells
 // the reader to list the containers again. The channel is closed when ctx is done.
-func (d *Docker) Events(ctx context.Context, labels map[string]string) <-chan engine.Event {
+func (d *Engine) Events(ctx context.Context, labels map[string]string) <-chan engine.Event {
 	out := make(chan engine.Event, engine.EventBuffer)
 	go func() {
 		defer close(out)
@@ -35,7 +35,7 @@ func (d *Docker) Events(ctx context.Context, labels map[string]string) <-chan en
 
 // streamEvents forwards events until the stream breaks, and returns the time to resume from. After
 // a gap it sends Resync as soon as no more events can be missed.
-func (d *Docker) streamEvents(ctx context.Context, labels map[string]string, since time.Time, gap bool, out chan<- engine.Event) time.Time {
+func (d *Engine) streamEvents(ctx context.Context, labels map[string]string, since time.Time, gap bool, out chan<- engine.Event) time.Time {
 	if d.connect(ctx) != nil {
 		return since
 	}
@@ -84,5 +84,6 @@ func eventFromMessage(e events.Message) engine.Event {
 	for _, k := range []string{"name", "image", "signal"} {
 		delete(labels, k)
 	}
-	return engine.Event{Name: name, ID: e.Actor.ID, Kind: string(e.Action), Labels: labels, At: time.Unix(0, e.TimeNano)}
+	return engine.Event{Name: name, ID: e.Actor.ID, Kind: string(e.Action), Labels: labels,
+		At: time.Unix(0, e.TimeNano)}
 }

@@ -17,7 +17,7 @@ import (
 
 // Exec runs a command in a running container, with the container's environment and working
 // directory. When ctx is done, the command's process group is killed.
-func (d *Docker) Exec(ctx context.Context, id string, command []string) (engine.ExecResult, error) {
+func (d *Engine) Exec(ctx context.Context, id string, command []string) (engine.ExecResult, error) {
 	var out engine.TailBuffer
 	code, killed, err := d.runExec(ctx, id, engine.Session{Command: command, Out: &out, Err: &out})
 	if err != nil {
@@ -31,7 +31,7 @@ func (d *Docker) Exec(ctx context.Context, id string, command []string) (engine.
 }
 
 // runExec runs a command until it exits. killed is true if it had to be killed.
-func (d *Docker) runExec(ctx context.Context, id string, s engine.Session) (code int, killed bool, err error) {
+func (d *Engine) runExec(ctx context.Context, id string, s engine.Session) (code int, killed bool, err error) {
 	if err := d.connect(ctx); err != nil {
 		return 0, false, err
 	}

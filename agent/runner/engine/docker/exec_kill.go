@@ -37,7 +37,7 @@ type runningExec struct {
 }
 
 // killExec kills a command. The engine has no API for that, but it reports the command's host PID.
-func (d *Docker) killExec(cli *client.Client, id, exec, user string) error {
+func (d *Engine) killExec(cli *client.Client, id, exec, user string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), killExecTimeout)
 	defer cancel()
 

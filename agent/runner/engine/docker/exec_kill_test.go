@@ -30,7 +30,7 @@ func withShell(t *testing.T, s *engine.Spec) (shared string) {
 
 // processesIn returns the state and name of each process in a container, with the zombies that
 // docker top leaves out.
-func processesIn(t *testing.T, d *Docker, id string) string {
+func processesIn(t *testing.T, d *Engine, id string) string {
 	t.Helper()
 	result, err := d.Exec(t.Context(), id, []string{"sh", "-c",
 		`for f in /proc/[0-9]*/stat; do read pid name state rest < $f && [ $pid != $$ ] && echo $name; done; true`})
@@ -95,7 +95,8 @@ func TestInterruptedInputIsNotSeenAsEOF(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			succeeded := make(chan bool, 1)
 			go func() {
-				code, err := attach(ctx, engine.Session{Command: command, In: io.MultiReader(strings.NewReader("half"), in),
+				code, err := attach(ctx, engine.Session{Command: command,
+					In:  io.MultiReader(strings.NewReader("half"), in),
 					Out: io.Discard, Err: io.Discard})
 				succeeded <- code == 0 && err == nil
 			}()

@@ -8,17 +8,17 @@ import (
 )
 
 // Resume unfreezes a paused container. It succeeds if the container is already running.
-func (d *Docker) Resume(ctx context.Context, id string) error {
+func (d *Engine) Resume(ctx context.Context, id string) error {
 	return d.changeState(ctx, "resume", id, engine.StateRunning, func(ctx context.Context) error { return d.api().ContainerUnpause(ctx, id) })
 }
 
 // Crash kills a container without removing it, to simulate a crash. It succeeds if the container
 // has already exited.
-func (d *Docker) Crash(ctx context.Context, id string) error {
+func (d *Engine) Crash(ctx context.Context, id string) error {
 	return d.changeState(ctx, "crash", id, engine.StateExited, func(ctx context.Context) error { return d.api().ContainerKill(ctx, id, "KILL") })
 }
 
-func (d *Docker) changeState(ctx context.Context, what, id, want string, do func(context.Context) error) error {
+func (d *Engine) changeState(ctx context.Context, what, id, want string, do func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	if err := d.connect(ctx); err != nil {

@@ -22,7 +22,7 @@ import (
 // chownFiles assigns the spec's OwnedFiles to the container's user. This needs a helper container,
 // because only the image can resolve a user name and dockerd may be the only process that can
 // change an owner.
-func (d *Docker) chownFiles(ctx context.Context, p containerPlan) error {
+func (d *Engine) chownFiles(ctx context.Context, p containerPlan) error {
 	name := cmp.Or(p.User, p.image.user, "0")
 	hasMode := slices.ContainsFunc(p.OwnedFiles, func(f engine.OwnedFile) bool { return !f.UnlessRoot })
 	isRoot := name == "0" || name == "root"

@@ -10,7 +10,7 @@ import (
 )
 
 // ForeignPorts returns the sorted TCP ports that running containers without ownLabel publish on an address.
-func (d *Docker) ForeignPorts(ctx context.Context, addr netip.Addr, ownLabel string) ([]uint16, error) {
+func (d *Engine) ForeignPorts(ctx context.Context, addr netip.Addr, ownLabel string) ([]uint16, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 

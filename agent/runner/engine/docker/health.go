@@ -10,7 +10,7 @@ import (
 
 // HealthCommand returns the command of the HEALTHCHECK in a container's image, or nil if it has
 // none.
-func (d *Docker) HealthCommand(ctx context.Context, id string) ([]string, error) {
+func (d *Engine) HealthCommand(ctx context.Context, id string) ([]string, error) {
 	if process, visible := d.findMainProcess(ctx, id); visible {
 		return slices.Clone(process.healthCommand), nil
 	}

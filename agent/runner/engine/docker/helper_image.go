@@ -26,7 +26,7 @@ const (
 // withHelperImage calls use with an image to create helper containers from: the image with this ID,
 // or a temporary empty one if that no longer exists. A container can outlive its image, for example
 // when the containerd image store gives its only tag to a new build.
-func (d *Docker) withHelperImage(ctx context.Context, id string, use func(imageConfig) error) error {
+func (d *Engine) withHelperImage(ctx context.Context, id string, use func(imageConfig) error) error {
 	found, err := d.inspectImage(ctx, id)
 	if err == nil {
 		return use(found)
@@ -39,14 +39,14 @@ func (d *Docker) withHelperImage(ctx context.Context, id string, use func(imageC
 
 // canCopyFiles reports whether Docker can open a container's file system. Debian's Docker 28.5 cannot if the
 // image has a VOLUME with a relative path.
-func (d *Docker) canCopyFiles(ctx context.Context, id string) bool {
+func (d *Engine) canCopyFiles(ctx context.Context, id string) bool {
 	_, err := d.api().ContainerStatPath(ctx, id, "/")
 	return err == nil
 }
 
 // withFlattenedHelper calls use with a second helper that has the files of the first, but no VOLUME. That
 // copies the whole image, because a container cannot drop a VOLUME.
-func (d *Docker) withFlattenedHelper(
+func (d *Engine) withFlattenedHelper(
 	ctx context.Context, first, staged string, mounts []mount.Mount, use func(id string) error,
 ) error {
 	files, err := d.api().ContainerExport(ctx, first)
@@ -70,7 +70,7 @@ func (d *Docker) withFlattenedHelper(
 }
 
 // withImportedImage calls use with a temporary image that has the files of a tar archive.
-func (d *Docker) withImportedImage(
+func (d *Engine) withImportedImage(
 	ctx context.Context, helper string, files io.Reader, use func(imageConfig) error,
 ) error {
 	id, err := d.importImage(ctx, helper, files)
@@ -87,7 +87,7 @@ func (d *Docker) withImportedImage(
 }
 
 // removeFlattenedImage removes the image that an interrupted import has made of a helper, if there is one.
-func (d *Docker) removeFlattenedImage(ctx context.Context, helper string) error {
+func (d *Engine) removeFlattenedImage(ctx context.Context, helper string) error {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	filter := labelFilter(map[string]string{helperImageLabel: helper})
@@ -100,7 +100,7 @@ func (d *Docker) removeFlattenedImage(ctx context.Context, helper string) error 
 }
 
 // importImage returns the ID of a new image that has the files of a tar archive.
-func (d *Docker) importImage(ctx context.Context, helper string, files io.Reader) (id string, err error) {
+func (d *Engine) importImage(ctx context.Context, helper string, files io.Reader) (id string, err error) {
 	source := image.ImportSource{Source: files, SourceName: "-"}
 	options := image.ImportOptions{Changes: []string{"LABEL " + helperImageLabel + "=" + helper}}
 	response, err := d.api().ImageImport(ctx, source, "", options)

@@ -8,7 +8,7 @@ import (
 )
 
 // PinImage creates a container that cannot run, so that 'docker image prune -a' keeps an image. Kill removes it.
-func (d *Docker) PinImage(ctx context.Context, name, imageID string, labels map[string]string) error {
+func (d *Engine) PinImage(ctx context.Context, name, imageID string, labels map[string]string) error {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 

@@ -20,7 +20,7 @@ import (
 )
 
 // Inspect returns one container by ID or name.
-func (d *Docker) Inspect(ctx context.Context, id string) (engine.Container, error) {
+func (d *Engine) Inspect(ctx context.Context, id string) (engine.Container, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 
@@ -62,7 +62,7 @@ func (d *Docker) Inspect(ctx context.Context, id string) (engine.Container, erro
 // bridgeAddr returns the address at which this host reaches a container directly, or "" if only the
 // published port works. It bypasses Docker's userland proxy, which accepts connections before the
 // container listens and halves the throughput.
-func (d *Docker) bridgeAddr(nets map[string]*network.EndpointSettings, port string) string {
+func (d *Engine) bridgeAddr(nets map[string]*network.EndpointSettings, port string) string {
 	e := nets[network.NetworkBridge]
 	for _, name := range slices.Sorted(maps.Keys(nets)) {
 		if e == nil && strings.HasPrefix(name, NetworkPrefix) {
@@ -76,7 +76,7 @@ func (d *Docker) bridgeAddr(nets map[string]*network.EndpointSettings, port stri
 }
 
 // List returns every container that has all the labels, running or not.
-func (d *Docker) List(ctx context.Context, labels map[string]string) ([]engine.Container, error) {
+func (d *Engine) List(ctx context.Context, labels map[string]string) ([]engine.Container, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 
@@ -113,7 +113,7 @@ func (d *Docker) List(ctx context.Context, labels map[string]string) ([]engine.C
 // inspect call per container in every pass. The entry of an exited container lacks the port and the
 // exit code. A created container has neither and is not inspected, because that would block until
 // it has started, which takes many seconds on a slow disk.
-func (d *Docker) fromSummary(s container.Summary) (engine.Container, bool) {
+func (d *Engine) fromSummary(s container.Summary) (engine.Container, bool) {
 	isRunningOrCreated := s.State == engine.StateRunning || s.State == engine.StateCreated
 	if !isRunningOrCreated || len(s.Names) == 0 || s.NetworkSettings == nil {
 		return engine.Container{}, false
@@ -139,7 +139,7 @@ func (d *Docker) fromSummary(s container.Summary) (engine.Container, bool) {
 	return c, c.HostPort != 0 && (c.Addr != "" || d.isRootless())
 }
 
-func (d *Docker) isRootless() bool {
+func (d *Engine) isRootless() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.rootless

@@ -31,7 +31,7 @@ const layerHolderName = "orch/unused-layer:latest"
 
 // DiscardImage removes a name, and the image if it has no other. Unlike Untag, it works on an image that the
 // engine cannot inspect, and fails if a container uses the image.
-func (d *Docker) DiscardImage(ctx context.Context, name string) error {
+func (d *Engine) DiscardImage(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	if err := d.connect(ctx); err != nil {
@@ -46,7 +46,7 @@ func (d *Docker) DiscardImage(ctx context.Context, name string) error {
 
 // DiscardUnusedLayers removes the layers that the engine has got since that time, unless a container or an
 // image with a name uses them. It needs root on the engine's machine.
-func (d *Docker) DiscardUnusedLayers(ctx context.Context, since time.Time) error {
+func (d *Engine) DiscardUnusedLayers(ctx context.Context, since time.Time) error {
 	infoCtx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 
@@ -72,7 +72,7 @@ func (d *Docker) DiscardUnusedLayers(ctx context.Context, since time.Time) error
 }
 
 // discardUnnamedImages is for a transfer that ended between creating its image and naming it.
-func (d *Docker) discardUnnamedImages(ctx context.Context, records classicRecords, since time.Time) error {
+func (d *Engine) discardUnnamedImages(ctx context.Context, records classicRecords, since time.Time) error {
 	listCtx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	dangling := filters.NewArgs(filters.Arg("dangling", "true"))
@@ -94,7 +94,7 @@ func (d *Docker) discardUnnamedImages(ctx context.Context, records classicRecord
 
 // releaseLayers gives each new layer an image and removes that. Docker then deletes the layer unless
 // something else uses it.
-func (d *Docker) releaseLayers(ctx context.Context, records classicRecords, since time.Time) error {
+func (d *Engine) releaseLayers(ctx context.Context, records classicRecords, since time.Time) error {
 	chainIDs, err := records.layersSince(since)
 	if err != nil {
 		return err
@@ -105,7 +105,7 @@ func (d *Docker) releaseLayers(ctx context.Context, records classicRecords, sinc
 	return err
 }
 
-func (d *Docker) releaseLayer(ctx context.Context, records classicRecords, chainID string) error {
+func (d *Engine) releaseLayer(ctx context.Context, records classicRecords, chainID string) error {
 	diffIDs, err := records.diffIDs(chainID)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // it went with a layer above it

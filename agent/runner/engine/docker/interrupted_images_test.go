@@ -83,7 +83,7 @@ func engineFiles(e *testutil.Engine, prefix string) (paths []string) {
 }
 
 // sizesInContainer returns the sizes of the random files that a container of the image sees.
-func sizesInContainer(t *testing.T, d *Docker, e *testutil.Engine, image string) (sizes []int64) {
+func sizesInContainer(t *testing.T, d *Engine, e *testutil.Engine, image string) (sizes []int64) {
 	id, err := e.Docker(t.Context(), "create", image, "/none")
 	failOn(t, err)
 	defer e.Docker(t.Context(), "rm", id)

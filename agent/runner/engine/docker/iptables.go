@@ -15,7 +15,7 @@ const optionMasquerade = "com.docker.network.bridge.enable_ip_masquerade"
 
 // NeedsFirewallRules reports whether the engine is known to depend on forwarding and on its firewall rules in this
 // process's network namespace. It is false while the engine does not respond.
-func (d *Docker) NeedsFirewallRules(ctx context.Context) bool {
+func (d *Engine) NeedsFirewallRules(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	socket, isLocal := strings.CutPrefix(d.api().DaemonHost(), "unix://")
@@ -32,7 +32,7 @@ func (d *Docker) NeedsFirewallRules(ctx context.Context) bool {
 }
 
 // UsesNftables reports whether the engine had its nftables backend when it last responded.
-func (d *Docker) UsesNftables() bool {
+func (d *Engine) UsesNftables() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.nftablesBackend

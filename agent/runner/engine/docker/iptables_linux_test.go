@@ -41,7 +41,7 @@ func TestNeedsFirewallRules(t *testing.T) {
 		})}
 		go server.Serve(l)
 		defer server.Close()
-		d, err := NewDocker("unix://" + socket)
+		d, err := New("unix://" + socket)
 		if err != nil {
 			t.Fatal(err)
 		}

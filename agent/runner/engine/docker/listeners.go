@@ -33,7 +33,7 @@ const (
 
 // ListensOnLoopback reports whether a container listens on a TCP port only at its own loopback address. It is
 // false if that is unknown, as with a remote engine or one in another PID namespace.
-func (d *Docker) ListensOnLoopback(ctx context.Context, id string, port int) bool {
+func (d *Engine) ListensOnLoopback(ctx context.Context, id string, port int) bool {
 	process, visible := d.findMainProcess(ctx, id)
 	if !visible || process.isSandboxed {
 		return false
@@ -46,7 +46,7 @@ func (d *Docker) ListensOnLoopback(ctx context.Context, id string, port int) boo
 // ListensOnNetwork reports whether a container listens on a TCP port at an address other than loopback. It is
 // false if that is unknown. The container's program sees no connection, and repeated calls for a running container
 // do not query the engine.
-func (d *Docker) ListensOnNetwork(ctx context.Context, id string, port int) bool {
+func (d *Engine) ListensOnNetwork(ctx context.Context, id string, port int) bool {
 	process, visible := d.findMainProcess(ctx, id)
 	return visible && process.listensOnNetwork(port)
 }
@@ -81,7 +81,7 @@ func (p *mainProcess) listensOnNetwork(port int) bool {
 func (p *mainProcess) isVisible() bool { return isInContainer(p.pid, p.containerID) }
 
 // findMainProcess returns the first process of a running container, if this process can see it.
-func (d *Docker) findMainProcess(ctx context.Context, id string) (process *mainProcess, visible bool) {
+func (d *Engine) findMainProcess(ctx context.Context, id string) (process *mainProcess, visible bool) {
 	value, _ := d.processes.Load(id)
 	cached, found := value.(*mainProcess)
 	if found && !cached.wasVisible {
@@ -110,7 +110,7 @@ func (d *Docker) findMainProcess(ctx context.Context, id string) (process *mainP
 	return p, p.wasVisible
 }
 
-func (d *Docker) newMainProcess(c container.InspectResponse) *mainProcess {
+func (d *Engine) newMainProcess(c container.InspectResponse) *mainProcess {
 	p := &mainProcess{
 		pid: c.State.Pid, containerID: c.ID, mounts: c.Mounts, clientPorts: clientPortsOf(c),
 		sockets:     &socketTables{proc: procfs.DefaultMountPoint, pid: c.State.Pid},

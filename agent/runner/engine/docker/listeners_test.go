@@ -25,17 +25,17 @@ func runningContainer(runtime string, sysctls map[string]string) container.Inspe
 
 // process returns the first process of a container whose sockets are those of n.
 func (n fakeNamespace) process(c container.InspectResponse) *mainProcess {
-	p := new(Docker).newMainProcess(c)
+	p := new(Engine).newMainProcess(c)
 	p.sockets = n.socketTables
 	return p
 }
 
 // dockerWithProcess has already inspected the container "app".
-func dockerWithProcess(t *testing.T, p *mainProcess) *Docker {
+func dockerWithProcess(t *testing.T, p *mainProcess) *Engine {
 	p.wasVisible, p.expiry = true, time.NewTimer(processCacheTime)
 	t.Cleanup(func() { p.expiry.Stop() })
 
-	d := new(Docker)
+	d := new(Engine)
 	d.processes.Store("app", p)
 	return d
 }
@@ -112,7 +112,7 @@ func TestDockerFindsTheListenerOfAContainer(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := dockerFixture(t)
-			d := f.Engine.(*Docker)
+			d := f.Engine.(*Engine)
 			c := f.MustRun(t, f.Spec(t, "ACTS_LISTEN="+x.listen))
 
 			process, visible := d.findMainProcess(t.Context(), c.Name)

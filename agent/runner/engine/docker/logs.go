@@ -37,7 +37,7 @@ type logLine struct {
 
 // Logs copies a container's standard output and error to w, as whole lines. It holds one unfinished
 // line of each stream in memory, and the last lines that o asks for.
-func (d *Docker) Logs(ctx context.Context, id string, o engine.Output, w io.Writer) error {
+func (d *Engine) Logs(ctx context.Context, id string, o engine.Output, w io.Writer) error {
 	if err := d.connect(ctx); err != nil {
 		return err
 	}
@@ -84,7 +84,7 @@ func (d *Docker) Logs(ctx context.Context, id string, o engine.Output, w io.Writ
 
 // readLastLines emits the last n lines, and returns the time from which newer ones follow. Docker
 // counts pieces, so it asks for more until all the lines are known to be whole.
-func (d *Docker) readLastLines(ctx context.Context, id string, n int, out lineJoiner) (next time.Time, err error) {
+func (d *Engine) readLastLines(ctx context.Context, id string, n int, out lineJoiner) (next time.Time, err error) {
 	for pieces := n + tailMargin; ; pieces *= 4 {
 		j, lines := out, []logLine{}
 		j.emit = func(l logLine) error {
@@ -104,7 +104,7 @@ func (d *Docker) readLastLines(ctx context.Context, id string, n int, out lineJo
 	}
 }
 
-func (d *Docker) readLog(ctx context.Context, id string, opts container.LogsOptions, j *lineJoiner) error {
+func (d *Engine) readLog(ctx context.Context, id string, opts container.LogsOptions, j *lineJoiner) error {
 	opts.ShowStdout, opts.ShowStderr, opts.Timestamps = true, true, true
 	r, err := d.api().ContainerLogs(ctx, id, opts)
 	if errdefs.IsConflict(err) { // it is being removed

@@ -17,7 +17,7 @@ import (
 // scriptedLog is a container whose script prints with "a N" and waits with "await FILE".
 type scriptedLog struct {
 	t          *testing.T
-	d          *Docker
+	d          *Engine
 	id, shared string
 }
 

@@ -41,7 +41,8 @@ func buildTestImage() (clean func(), err error) {
 
 	return func() {
 		// Remove what failed tests left behind, selected only by this run's label.
-		out, err := exec.Command("docker", "ps", "-aq", "--filter", "label=orch.test="+enginetest.Service.RunID).Output()
+		out, err := exec.Command("docker", "ps", "-aq", "--filter",
+			"label=orch.test="+enginetest.Service.RunID).Output()
 		if ids := strings.Fields(string(out)); err == nil && len(ids) > 0 {
 			err = exec.Command("docker", append([]string{"rm", "-f"}, ids...)...).Run()
 		}
@@ -67,13 +68,13 @@ func dockerCLI(t *testing.T, args ...string) string {
 
 // newTestDocker returns a client for the real engine, and skips the test if there is none. In CI,
 // TestMain fails instead.
-func newTestDocker(t *testing.T) *Docker {
+func newTestDocker(t *testing.T) *Engine {
 	t.Helper()
 	testutil.SlowTier(t)
 	if enginetest.Service.Image == "" {
 		testutil.Missing(t, "no Docker Engine here")
 	}
-	d, err := NewDocker("")
+	d, err := New("")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -23,7 +23,7 @@ import (
 const bindLinksDir = ".binds"
 
 // addMounts adds bind mounts to a container. Docker sorts both kinds together, by their targets.
-func (d *Docker) addMounts(host *container.HostConfig, mounts []engine.Mount) error {
+func (d *Engine) addMounts(host *container.HostConfig, mounts []engine.Mount) error {
 	d.mu.Lock()
 	selinux := d.selinux
 	d.mu.Unlock()
@@ -43,7 +43,7 @@ func (d *Docker) addMounts(host *container.HostConfig, mounts []engine.Mount) er
 }
 
 // labelledBind returns SOURCE:TARGET:OPTIONS with the label that all containers share.
-func (d *Docker) labelledBind(m engine.Mount) (string, error) {
+func (d *Engine) labelledBind(m engine.Mount) (string, error) {
 	if strings.Contains(m.Source+m.Target, ":") {
 		return "", fmt.Errorf("neither the source nor the target %s may contain a colon", m.Target)
 	}

@@ -50,7 +50,7 @@ func toNetwork(n network.Inspect) Network {
 }
 
 // Networks returns the networks that have all the labels.
-func (d *Docker) Networks(ctx context.Context, labels map[string]string) ([]Network, error) {
+func (d *Engine) Networks(ctx context.Context, labels map[string]string) ([]Network, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	if err := d.connect(ctx); err != nil {
@@ -69,7 +69,7 @@ func (d *Docker) Networks(ctx context.Context, labels map[string]string) ([]Netw
 
 // CreateNetwork creates a network and returns it with its ID. It gets the MTU of the default bridge,
 // which Docker does not pass on by itself.
-func (d *Docker) CreateNetwork(ctx context.Context, n Network) (Network, error) {
+func (d *Engine) CreateNetwork(ctx context.Context, n Network) (Network, error) {
 	// The engine finishes a canceled request. Before Docker 25, a repeat meanwhile creates a second network of that
 	// name, and no container can start on either.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeTimeout)
@@ -101,7 +101,7 @@ func (d *Docker) CreateNetwork(ctx context.Context, n Network) (Network, error) 
 
 // RemoveNetwork removes a network. It fails while a running container uses it, and succeeds if it
 // does not exist.
-func (d *Docker) RemoveNetwork(ctx context.Context, id string) error {
+func (d *Engine) RemoveNetwork(ctx context.Context, id string) error {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	if err := d.connect(ctx); err != nil {
@@ -135,7 +135,7 @@ type addressEntry struct {
 
 // LabelsAt returns the labels of the container that has an address on a network, even if it is still
 // starting. They are nil if there is none. The empty network is the default bridge.
-func (d *Docker) LabelsAt(networkID string, addr netip.Addr) (map[string]string, error) {
+func (d *Engine) LabelsAt(networkID string, addr netip.Addr) (map[string]string, error) {
 	starts := d.addresses.starts.Load()
 	value, _ := d.addresses.entries.Load(addr)
 	cached, ok := value.(addressEntry)
@@ -159,7 +159,7 @@ func (d *Docker) LabelsAt(networkID string, addr netip.Addr) (map[string]string,
 }
 
 // findLabelsAt asks the network, which has a container's address before the container's own record does.
-func (d *Docker) findLabelsAt(networkID string, addr netip.Addr) (map[string]string, error) {
+func (d *Engine) findLabelsAt(networkID string, addr netip.Addr) (map[string]string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), addressTimeout)
 	defer cancel()
 

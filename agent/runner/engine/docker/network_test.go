@@ -30,7 +30,7 @@ func TestCanceledCreateNetworkWaitsForTheEngine(t *testing.T) {
 		Transport: &http.Transport{DisableKeepAlives: true, DialContext: dial},
 	})
 	defer server.Close()
-	d, err := NewDocker("tcp://" + server.Listener.Addr().String())
+	d, err := New("tcp://" + server.Listener.Addr().String())
 	mustAll(t, err)
 	defer d.Close()
 

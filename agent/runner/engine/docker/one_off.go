@@ -17,7 +17,7 @@ import (
 // RunOnce runs a container attached to s.Attach until it exits, removes it, and returns its exit
 // code. The container is killed when ctx is done. It runs the spec's command and ignores the
 // session's.
-func (d *Docker) RunOnce(ctx context.Context, s engine.Spec) (code int, err error) {
+func (d *Engine) RunOnce(ctx context.Context, s engine.Spec) (code int, err error) {
 	code, err = d.runOnce(ctx, s)
 	if d.dropInit(&s, err) {
 		return d.runOnce(ctx, s)
@@ -25,7 +25,7 @@ func (d *Docker) RunOnce(ctx context.Context, s engine.Spec) (code int, err erro
 	return code, err
 }
 
-func (d *Docker) runOnce(ctx context.Context, s engine.Spec) (code int, err error) {
+func (d *Engine) runOnce(ctx context.Context, s engine.Spec) (code int, err error) {
 	id, err := d.createOnce(ctx, s)
 	if err != nil {
 		return 0, fmt.Errorf("run %s: %w", s.Name, err)
@@ -90,7 +90,7 @@ func (d *Docker) runOnce(ctx context.Context, s engine.Spec) (code int, err erro
 	}
 }
 
-func (d *Docker) createOnce(ctx context.Context, s engine.Spec) (id string, err error) {
+func (d *Engine) createOnce(ctx context.Context, s engine.Spec) (id string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 

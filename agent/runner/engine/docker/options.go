@@ -37,7 +37,7 @@ func (p containerPlan) runsInit() bool {
 }
 
 // dropInit removes an optional init process from a spec that failed because docker-init is missing.
-func (d *Docker) dropInit(s *engine.Spec, err error) (dropped bool) {
+func (d *Engine) dropInit(s *engine.Spec, err error) (dropped bool) {
 	if !errors.Is(err, errNoInit) || !s.Init || !s.InitOptional {
 		return false
 	}
@@ -90,7 +90,7 @@ const execThreads = 8
 
 // pidsNote returns a hint about the process limit if a container is too close to it to run a
 // command.
-func (d *Docker) pidsNote(ctx context.Context, id string) string {
+func (d *Engine) pidsNote(ctx context.Context, id string) string {
 	r, err := d.api().ContainerStatsOneShot(ctx, id)
 	if err != nil {
 		return ""

@@ -23,7 +23,8 @@ func TestContainerOptions(t *testing.T) {
 	b, d := dockerFixture(t), newTestDocker(t)
 	s := b.Spec(t)
 	withShell(t, &s)
-	s.Hostname, s.Init, s.ShmBytes, s.Ulimits = "db-1", true, 3<<20, map[string]engine.Ulimit{"cpu": {Soft: 500, Hard: 600}}
+	s.Hostname, s.Init, s.ShmBytes, s.Ulimits = "db-1", true, 3<<20, map[string]engine.Ulimit{"cpu": {Soft: 500,
+		Hard: 600}}
 	probe := []string{"sh", "-c", `echo $(uname -n) $(cat /proc/1/comm) $(ulimit -St) $(ulimit -Ht) $(df -k --output=size /dev/shm | tail -1)`}
 	const want = "db-1 docker-init 500 600 3072"
 	if got, err := d.Exec(t.Context(), b.MustRun(t, s).ID, probe); err != nil || got.Output != want {
@@ -72,7 +73,7 @@ func TestDefaultInitIsOmittedIfImageHasOne(t *testing.T) {
 
 // withoutDockerInit returns a client for the real engine behind a proxy. The proxy fails the start
 // of a container with an init process, as a dockerd without docker-init does.
-func withoutDockerInit(t *testing.T, real *Docker) *Docker {
+func withoutDockerInit(t *testing.T, real *Engine) *Engine {
 	proxy := &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", "docker" },
 		Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -91,7 +92,7 @@ func withoutDockerInit(t *testing.T, real *Docker) *Docker {
 	server.Config.BaseContext = func(net.Listener) context.Context { return t.Context() } // ends attached connections
 	server.Start()
 	t.Cleanup(server.Close)
-	d, err := NewDocker("tcp://" + server.Listener.Addr().String())
+	d, err := New("tcp://" + server.Listener.Addr().String())
 	mustAll(t, err)
 	t.Cleanup(func() { d.Close() })
 	return d

@@ -27,7 +27,7 @@ const (
 )
 
 // Pause freezes a container. It succeeds if the container is already paused.
-func (d *Docker) Pause(ctx context.Context, id string) error {
+func (d *Engine) Pause(ctx context.Context, id string) error {
 	return d.changeState(ctx, "pause", id, engine.StatePaused, func(ctx context.Context) error {
 		c, err := d.api().ContainerInspect(ctx, id)
 		if err != nil {
@@ -49,7 +49,7 @@ func (d *Docker) Pause(ctx context.Context, id string) error {
 
 // createExec creates a command in the container with that name or ID, unless a pause is under way.
 // Later pauses wait for its start, until the caller deletes its ID from ownExecs.
-func (d *Docker) createExec(ctx context.Context, id string, options container.ExecOptions) (container.ExecCreateResponse, error) {
+func (d *Engine) createExec(ctx context.Context, id string, options container.ExecOptions) (container.ExecCreateResponse, error) {
 	unlock, err := d.execLocks.Lock(ctx, id)
 	if err != nil {
 		return container.ExecCreateResponse{}, err
@@ -62,7 +62,7 @@ func (d *Docker) createExec(ctx context.Context, id string, options container.Ex
 	return created, err
 }
 
-func (d *Docker) awaitExecStarts(ctx context.Context, id string) error {
+func (d *Engine) awaitExecStarts(ctx context.Context, id string) error {
 	for {
 		if starting, err := d.isExecStarting(ctx, id); err != nil || !starting {
 			return err
@@ -75,7 +75,7 @@ func (d *Docker) awaitExecStarts(ctx context.Context, id string) error {
 
 // isExecStarting also sees the commands of other clients, but only once they have asked for the
 // start: one that was only created may have been abandoned.
-func (d *Docker) isExecStarting(ctx context.Context, id string) (bool, error) {
+func (d *Engine) isExecStarting(ctx context.Context, id string) (bool, error) {
 	c, err := d.api().ContainerInspect(ctx, id)
 	if err != nil || c.State == nil || c.State.Paused {
 		return false, err

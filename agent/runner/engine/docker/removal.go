@@ -11,16 +11,17 @@ import (
 // BeforeRemoval sets a function that is called for each container that has exited and is about to be
 // removed. A Logs call that has written something by the time that it returns delivers all the output.
 // Set it before the engine is used.
-func (d *Docker) BeforeRemoval(f func(context.Context, engine.Container)) { d.beforeRemoval = f }
+func (d *Engine) BeforeRemoval(f func(context.Context, engine.Container)) { d.beforeRemoval = f }
 
 // announceRemoval kills a container first, so that its output is complete. It reports no error, because
 // the removal must go on and meets the same ones.
-func (d *Docker) announceRemoval(ctx context.Context, id string) {
+func (d *Engine) announceRemoval(ctx context.Context, id string) {
 	if d.beforeRemoval == nil {
 		return
 	}
 	c, err := d.Inspect(ctx, id)
-	if err != nil || c.State == engine.StateCreated || c.State == container.StateRemoving || c.State == container.StateDead {
+	if err != nil || c.State == engine.StateCreated || c.State == container.StateRemoving ||
+		c.State == container.StateDead {
 		return
 	}
 	if c.State != engine.StateExited {

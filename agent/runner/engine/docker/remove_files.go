@@ -20,7 +20,7 @@ var noImageID = "sha256:" + strings.Repeat("0", 64)
 
 // RemoveAll is os.RemoveAll for a directory that containers have written to. dockerd removes what
 // belongs to their users, which an unprivileged process cannot.
-func (d *Docker) RemoveAll(ctx context.Context, dir string) error {
+func (d *Engine) RemoveAll(ctx context.Context, dir string) error {
 	if err := os.RemoveAll(dir); !errors.Is(err, fs.ErrPermission) {
 		return err
 	}
@@ -31,7 +31,7 @@ func (d *Docker) RemoveAll(ctx context.Context, dir string) error {
 }
 
 // removeEntries has dockerd replace each entry of dir with an empty file.
-func (d *Docker) removeEntries(ctx context.Context, dir string) error {
+func (d *Engine) removeEntries(ctx context.Context, dir string) error {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
 		return err

@@ -24,7 +24,7 @@ var errStartedEarly = errors.New("started before Docker had released the port")
 
 // startInSlot starts a container when WaitForSlot returns or, with StartWhenPortFree, as soon as
 // its port is free.
-func (d *Docker) startInSlot(ctx context.Context, id string, s engine.Spec) error {
+func (d *Engine) startInSlot(ctx context.Context, id string, s engine.Spec) error {
 	slotFree := make(chan error, 1)
 	go func() { slotFree <- s.AwaitSlot() }()
 

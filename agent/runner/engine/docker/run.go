@@ -26,7 +26,7 @@ const tmpfsOptions = "rw,noexec,nosuid,nodev,size=64m"
 // Run creates and starts a container, or adopts a running one with the same name and all the
 // labels. If such a container exists but is not running, because it has exited or failed to start,
 // it is removed and recreated.
-func (d *Docker) Run(ctx context.Context, s engine.Spec) (engine.Container, error) {
+func (d *Engine) Run(ctx context.Context, s engine.Spec) (engine.Container, error) {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	c, err := d.run(ctx, s)
@@ -45,7 +45,7 @@ func (d *Docker) Run(ctx context.Context, s engine.Spec) (engine.Container, erro
 }
 
 // run creates the container, waits for its slot, and starts it.
-func (d *Docker) run(ctx context.Context, s engine.Spec) (engine.Container, error) {
+func (d *Engine) run(ctx context.Context, s engine.Spec) (engine.Container, error) {
 	if err := s.Validate(); err != nil {
 		return engine.Container{}, err
 	}
@@ -108,7 +108,7 @@ func otherExposedPorts(found image.InspectResponse, port int) string {
 
 // prepare plans a container and creates its volumes, or returns the container if it is already
 // running.
-func (d *Docker) prepare(ctx context.Context, s engine.Spec) (p containerPlan, adopted engine.Container, err error) {
+func (d *Engine) prepare(ctx context.Context, s engine.Spec) (p containerPlan, adopted engine.Container, err error) {
 	p, err = d.planContainer(ctx, s)
 	if err == nil && len(p.image.volumes) > 0 {
 		// A container of this name may have anonymous volumes, whose destinations must stay free
@@ -129,7 +129,7 @@ func (d *Docker) prepare(ctx context.Context, s engine.Spec) (p containerPlan, a
 
 // claimName returns the ID of a spare or new container with the spec's name, or the running
 // container that already has it.
-func (d *Docker) claimName(ctx context.Context, p containerPlan) (id string, adopted engine.Container, err error) {
+func (d *Engine) claimName(ctx context.Context, p containerPlan) (id string, adopted engine.Container, err error) {
 	if id := d.claimSpare(ctx, p); id != "" {
 		return id, engine.Container{}, nil
 	}
@@ -150,7 +150,7 @@ func (d *Docker) claimName(ctx context.Context, p containerPlan) (id string, ado
 
 // freeName removes our container with the spec's name if it is not running, and returns it if it
 // is.
-func (d *Docker) freeName(ctx context.Context, s engine.Spec) (running engine.Container, err error) {
+func (d *Engine) freeName(ctx context.Context, s engine.Spec) (running engine.Container, err error) {
 	c, err := d.Inspect(ctx, s.Name)
 	switch {
 	case errdefs.IsNotFound(err):
@@ -165,7 +165,7 @@ func (d *Docker) freeName(ctx context.Context, s engine.Spec) (running engine.Co
 	return engine.Container{}, d.Kill(ctx, c.ID)
 }
 
-func (d *Docker) create(ctx context.Context, p containerPlan) (string, error) {
+func (d *Engine) create(ctx context.Context, p containerPlan) (string, error) {
 	s := p.WithDefaults()
 	port := nat.Port(strconv.Itoa(s.ContainerPort) + "/tcp")
 	host := &container.HostConfig{
@@ -234,7 +234,7 @@ func (d *Docker) create(ctx context.Context, p containerPlan) (string, error) {
 	return d.createContainer(ctx, cfg, host, s.Name)
 }
 
-func (d *Docker) start(ctx context.Context, id string) error {
+func (d *Engine) start(ctx context.Context, id string) error {
 	d.addresses.starts.Add(1)
 	defer d.addresses.starts.Add(1)
 	if err := d.api().ContainerStart(ctx, id, container.StartOptions{}); err != nil {
@@ -245,7 +245,7 @@ func (d *Docker) start(ctx context.Context, id string) error {
 
 // Kill kills and removes a container, even if it is paused. It succeeds if the container does not
 // exist. Anonymous volumes are adopted first: see AdoptVolumes.
-func (d *Docker) Kill(ctx context.Context, id string) error {
+func (d *Engine) Kill(ctx context.Context, id string) error {
 	adopted, err := d.adoptVolumes(ctx, id)
 	if err != nil {
 		return err
@@ -270,7 +270,7 @@ const (
 	removeVolumes
 )
 
-func (d *Docker) remove(ctx context.Context, id string, volumes volumeRemoval) error {
+func (d *Engine) remove(ctx context.Context, id string, volumes volumeRemoval) error {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	if err := d.connect(ctx); err != nil {
@@ -293,7 +293,7 @@ func (d *Docker) remove(ctx context.Context, id string, volumes volumeRemoval) e
 const removalPollInterval = 20 * time.Millisecond
 
 // waitForRemoval waits for a removal that another caller started.
-func (d *Docker) waitForRemoval(ctx context.Context, id string) error {
+func (d *Engine) waitForRemoval(ctx context.Context, id string) error {
 	tick := time.NewTicker(removalPollInterval)
 	defer tick.Stop()
 	for {

@@ -42,7 +42,7 @@ const (
 // withStaging calls use with a new directory in parent, and removes it unless use has renamed it.
 // Every caller holds a shared lock on parent. The last one to finish removes what a crashed process
 // has left.
-func (d *Docker) withStaging(ctx context.Context, parent string, use func(staged string) error) error {
+func (d *Engine) withStaging(ctx context.Context, parent string, use func(staged string) error) error {
 	if err := os.MkdirAll(parent, 0o700); err != nil {
 		return err
 	}
@@ -80,7 +80,7 @@ func (d *Docker) withStaging(ctx context.Context, parent string, use func(staged
 	return err
 }
 
-func (d *Docker) removeLeftovers(ctx context.Context, parent string) error {
+func (d *Engine) removeLeftovers(ctx context.Context, parent string) error {
 	helpers, err := d.List(ctx, map[string]string{helperLabel: parent})
 	for _, c := range helpers {
 		err = errors.Join(err, d.remove(ctx, c.ID, removeVolumes))
@@ -101,7 +101,7 @@ func (d *Docker) removeLeftovers(ctx context.Context, parent string) error {
 }
 
 // withHelper calls use with a container that has these mounts and never runs.
-func (d *Docker) withHelper(ctx context.Context, image imageConfig, staged string, mounts []mount.Mount, use func(id string) error) error {
+func (d *Engine) withHelper(ctx context.Context, image imageConfig, staged string, mounts []mount.Mount, use func(id string) error) error {
 	host := &container.HostConfig{Mounts: mounts, NetworkMode: "none", Tmpfs: map[string]string{}}
 	for _, target := range image.volumes {
 		host.Tmpfs[target] = "" // otherwise Docker would fill an anonymous volume
@@ -134,7 +134,7 @@ func (d *Docker) withHelper(ctx context.Context, image imageConfig, staged strin
 
 // seedVolume fills a staging directory in parent with what the image has at target, and calls publish
 // to rename it.
-func (d *Docker) seedVolume(ctx context.Context, p containerPlan, target, parent string, publish func(staged string) error) error {
+func (d *Engine) seedVolume(ctx context.Context, p containerPlan, target, parent string, publish func(staged string) error) error {
 	return d.withStaging(ctx, parent, func(staged string) error {
 		if err := os.Chmod(staged, untouchedMode); err != nil {
 			return err
@@ -164,7 +164,7 @@ func (d *Docker) seedVolume(ctx context.Context, p containerPlan, target, parent
 
 // setOwner assigns the root of a new volume to the spec's user. If the image lacks the path, it
 // goes to the user that the container runs as, with Docker's mode 0755.
-func (d *Docker) setOwner(ctx context.Context, helper, staged string, p containerPlan) error {
+func (d *Engine) setOwner(ctx context.Context, helper, staged string, p containerPlan) error {
 	info, err := os.Stat(staged)
 	if err != nil {
 		return err
@@ -198,7 +198,7 @@ func (d *Docker) setOwner(ctx context.Context, helper, staged string, p containe
 }
 
 // lookUpUser resolves USER or USER:GROUP in a container's own account files, as Docker does.
-func (d *Docker) lookUpUser(ctx context.Context, id, name string) (uid, gid int, err error) {
+func (d *Engine) lookUpUser(ctx context.Context, id, name string) (uid, gid int, err error) {
 	passwd, err := d.readFile(ctx, id, "/etc/passwd")
 	if err != nil {
 		return 0, 0, err
@@ -215,7 +215,7 @@ func (d *Docker) lookUpUser(ctx context.Context, id, name string) (uid, gid int,
 }
 
 // readFile returns a file of a container. A missing file is empty.
-func (d *Docker) readFile(ctx context.Context, id, name string) ([]byte, error) {
+func (d *Engine) readFile(ctx context.Context, id, name string) ([]byte, error) {
 	r, stat, err := d.api().CopyFromContainer(ctx, id, name)
 	if err == nil && stat.LinkTarget != "" { // Docker has resolved the whole chain
 		r.Close()

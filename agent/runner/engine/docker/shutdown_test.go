@@ -38,7 +38,7 @@ func TestEngineThatIsShuttingDownGetsNoStart(t *testing.T) {
 	server.Start()
 	defer server.Close()
 
-	d, err := NewDocker("unix://" + socket)
+	d, err := New("unix://" + socket)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,6 +50,7 @@ func TestEngineThatIsShuttingDownGetsNoStart(t *testing.T) {
 
 	listener.Close()
 	if err := d.start(t.Context(), "during"); !errors.Is(err, engine.ErrUnavailable) || starts.Load() != 1 {
-		t.Errorf("error = %v after %d starts, want %v and only the first start", err, starts.Load(), engine.ErrUnavailable)
+		t.Errorf("error = %v after %d starts, want %v and only the first start", err, starts.Load(),
+			engine.ErrUnavailable)
 	}
 }

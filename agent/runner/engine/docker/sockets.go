@@ -38,7 +38,7 @@ const (
 
 // Listens reports whether other containers can connect to a container: by TCP or UDP beyond loopback, or through a Unix
 // socket in a mount. known is false if its sockets cannot be seen.
-func (d *Docker) Listens(ctx context.Context, id string) (listens, known bool) {
+func (d *Engine) Listens(ctx context.Context, id string) (listens, known bool) {
 	process, visible := d.findMainProcess(ctx, id)
 	if !visible || process.isSandboxed {
 		return false, false

@@ -11,14 +11,14 @@ import (
 
 // CreateSpare creates a container for s under a different name, and does not start it. A later Run
 // of an identical spec starts this container instead of creating one. Kill removes it by name.
-func (d *Docker) CreateSpare(ctx context.Context, name string, s engine.Spec) error {
+func (d *Engine) CreateSpare(ctx context.Context, name string, s engine.Spec) error {
 	if err := d.createSpare(ctx, name, s); err != nil {
 		return fmt.Errorf("create %s: %w", name, err)
 	}
 	return nil
 }
 
-func (d *Docker) createSpare(ctx context.Context, name string, s engine.Spec) error {
+func (d *Engine) createSpare(ctx context.Context, name string, s engine.Spec) error {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 
@@ -51,7 +51,7 @@ func (d *Docker) createSpare(ctx context.Context, name string, s engine.Spec) er
 }
 
 // claimSpare renames the spare for p and returns its ID, or "" if there is no usable spare.
-func (d *Docker) claimSpare(ctx context.Context, p containerPlan) string {
+func (d *Engine) claimSpare(ctx context.Context, p containerPlan) string {
 	id := d.spares.take(p)
 	if id == "" || d.api().ContainerRename(ctx, id, p.Name) != nil { // the create that follows reports the cause
 		return ""

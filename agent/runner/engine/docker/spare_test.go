@@ -11,8 +11,8 @@ import (
 func TestSpareIsUsedOnlyForIdenticalSpec(t *testing.T) {
 	t.Parallel()
 	b := dockerFixture(t)
-	d := b.Engine.(*Docker)
-	spare := func(t *testing.T, by *Docker, s engine.Spec) string {
+	d := b.Engine.(*Engine)
+	spare := func(t *testing.T, by *Engine, s engine.Spec) string {
 		t.Helper()
 		name := s.Name + "-spare"
 		t.Cleanup(func() { b.MustKill(t, name) })

@@ -15,13 +15,13 @@ const killedExitCode = 128 + int(syscall.SIGKILL)
 
 // Stop sends SIGTERM, then SIGKILL after grace (rounded up to seconds), and removes the container.
 // It succeeds if the container does not exist.
-func (d *Docker) Stop(ctx context.Context, id string, grace time.Duration) error {
+func (d *Engine) Stop(ctx context.Context, id string, grace time.Duration) error {
 	_, err := d.StopOrKill(ctx, id, grace)
 	return err
 }
 
 // StopOrKill is Stop, and reports whether it came to SIGKILL.
-func (d *Docker) StopOrKill(ctx context.Context, id string, grace time.Duration) (killed bool, err error) {
+func (d *Engine) StopOrKill(ctx context.Context, id string, grace time.Duration) (killed bool, err error) {
 	killed, err = d.StopAndKeep(ctx, id, grace)
 	if err != nil {
 		return false, err
@@ -30,7 +30,7 @@ func (d *Docker) StopOrKill(ctx context.Context, id string, grace time.Duration)
 }
 
 // StopAndKeep is like StopOrKill, but does not remove the container.
-func (d *Docker) StopAndKeep(ctx context.Context, id string, grace time.Duration) (killed bool, err error) {
+func (d *Engine) StopAndKeep(ctx context.Context, id string, grace time.Duration) (killed bool, err error) {
 	stopCtx, cancel := context.WithTimeout(ctx, grace+changeTimeout)
 	defer cancel()
 	if err := d.connect(stopCtx); err != nil {

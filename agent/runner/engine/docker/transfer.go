@@ -19,7 +19,7 @@ import (
 // Resolve returns the multi-platform digest of an image name. It queries the registry through the
 // engine, so the engine's mirrors, proxies and certificates apply. auth has the format of
 // PullOptions.RegistryAuth, and is empty for anonymous access.
-func (d *Docker) Resolve(ctx context.Context, name, auth string) (digest string, err error) {
+func (d *Engine) Resolve(ctx context.Context, name, auth string) (digest string, err error) {
 	if err := d.connect(ctx); err != nil {
 		return "", err
 	}
@@ -28,7 +28,7 @@ func (d *Docker) Resolve(ctx context.Context, name, auth string) (digest string,
 }
 
 // Platform returns the engine's platform, such as linux/arm64.
-func (d *Docker) Platform(ctx context.Context) (string, error) {
+func (d *Engine) Platform(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	if err := d.connect(ctx); err != nil {
@@ -42,7 +42,7 @@ func (d *Docker) Platform(ctx context.Context) (string, error) {
 }
 
 // Root returns the engine's data directory, if known. It may be on another host.
-func (d *Docker) Root() string {
+func (d *Engine) Root() string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.root
@@ -50,7 +50,7 @@ func (d *Docker) Root() string {
 
 // digestOf returns an image's digest in the registry that its name refers to. It returns "" for the
 // containerd image store, which also gives locally built images a digest.
-func (d *Docker) digestOf(image string, digests []string) string {
+func (d *Engine) digestOf(image string, digests []string) string {
 	named, err := reference.ParseNormalizedNamed(image)
 	if err != nil || d.UsesContainerdStore() {
 		return ""
@@ -68,7 +68,7 @@ func platform(os, architecture, variant string) string {
 }
 
 // Login checks a user name and password with a registry.
-func (d *Docker) Login(ctx context.Context, host, user, password string) error {
+func (d *Engine) Login(ctx context.Context, host, user, password string) error {
 	if err := d.connect(ctx); err != nil {
 		return err
 	}
@@ -79,7 +79,7 @@ func (d *Docker) Login(ctx context.Context, host, user, password string) error {
 // Pull pulls an image from its registry. For each progress message it calls progress with the bytes
 // done and the total known so far. It has no timeout, so the caller must cancel ctx if the pull
 // stalls.
-func (d *Docker) Pull(ctx context.Context, name, auth string, progress func(done, all int64)) error {
+func (d *Engine) Pull(ctx context.Context, name, auth string, progress func(done, all int64)) error {
 	if err := d.connect(ctx); err != nil {
 		return err
 	}
@@ -135,7 +135,7 @@ func readProgress(r io.Reader, progress func(done, all int64)) error {
 }
 
 // Save returns an image as an archive; the caller closes it.
-func (d *Docker) Save(ctx context.Context, name string) (io.ReadCloser, error) {
+func (d *Engine) Save(ctx context.Context, name string) (io.ReadCloser, error) {
 	if err := d.connect(ctx); err != nil {
 		return nil, err
 	}
@@ -147,7 +147,7 @@ func (d *Docker) Save(ctx context.Context, name string) (io.ReadCloser, error) {
 }
 
 // Load loads images from an archive, which may omit layers that the engine already has (see CountBaseLayers).
-func (d *Docker) Load(ctx context.Context, archive io.Reader) error {
+func (d *Engine) Load(ctx context.Context, archive io.Reader) error {
 	if err := d.connect(ctx); err != nil {
 		return err
 	}
@@ -167,7 +167,7 @@ func (d *Docker) Load(ctx context.Context, archive io.Reader) error {
 }
 
 // Tag adds a name to an image.
-func (d *Docker) Tag(ctx context.Context, id, name string) error {
+func (d *Engine) Tag(ctx context.Context, id, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	if err := d.connect(ctx); err != nil {
@@ -181,7 +181,7 @@ func (d *Docker) Tag(ctx context.Context, id, name string) error {
 
 // Untag removes a name. Removing the last name also removes the image, unless a container uses it.
 // Registry digests do not count as names.
-func (d *Docker) Untag(ctx context.Context, name string) error {
+func (d *Engine) Untag(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 
@@ -226,7 +226,7 @@ func referencesToRemove(name string, found image.InspectResponse) (references []
 }
 
 // Names lists the image names in a repository.
-func (d *Docker) Names(ctx context.Context, repository string) (names []string, err error) {
+func (d *Engine) Names(ctx context.Context, repository string) (names []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	list, err := d.listImages(ctx)
@@ -240,7 +240,7 @@ func (d *Docker) Names(ctx context.Context, repository string) (names []string, 
 	return names, err
 }
 
-func (d *Docker) listImages(ctx context.Context) ([]image.Summary, error) {
+func (d *Engine) listImages(ctx context.Context) ([]image.Summary, error) {
 	if err := d.connect(ctx); err != nil {
 		return nil, err
 	}
@@ -257,7 +257,7 @@ const maxParallelInspects = 8
 // CountBaseLayers returns how many of an image's layers, from the bottom, the engine already has in this
 // order. An archive may omit those. It returns 0 for the containerd image store, which loads only
 // complete archives.
-func (d *Docker) CountBaseLayers(ctx context.Context, layers []string) (int, error) {
+func (d *Engine) CountBaseLayers(ctx context.Context, layers []string) (int, error) {
 	if len(layers) == 0 {
 		return 0, nil
 	}

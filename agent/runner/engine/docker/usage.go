@@ -21,7 +21,7 @@ import (
 
 // OpenUsage returns a reader for a running container. It reads the container's cgroup if that is
 // visible from here, which costs much less than a query to the engine.
-func (d *Docker) OpenUsage(ctx context.Context, id string) (engine.UsageReader, error) {
+func (d *Engine) OpenUsage(ctx context.Context, id string) (engine.UsageReader, error) {
 	if err := d.connect(ctx); err != nil {
 		return nil, err
 	}
@@ -42,7 +42,7 @@ func (d *Docker) OpenUsage(ctx context.Context, id string) (engine.UsageReader, 
 	return func(ctx context.Context) (time.Duration, uint64, error) { return d.queryUsage(ctx, c.ID) }, nil
 }
 
-func (d *Docker) queryStats(ctx context.Context, id string) (stats container.StatsResponse, err error) {
+func (d *Engine) queryStats(ctx context.Context, id string) (stats container.StatsResponse, err error) {
 	r, err := d.api().ContainerStatsOneShot(ctx, id)
 	if err != nil {
 		return stats, fmt.Errorf("get resource usage of %.64s: %w", id, classify(err))
@@ -56,7 +56,7 @@ func (d *Docker) queryStats(ctx context.Context, id string) (stats container.Sta
 
 // AnonymousMemory returns the bytes of a container's anonymous and shared memory. Unlike the file cache,
 // the kernel cannot drop it to stay within the limit.
-func (d *Docker) AnonymousMemory(ctx context.Context, id string) (uint64, error) {
+func (d *Engine) AnonymousMemory(ctx context.Context, id string) (uint64, error) {
 	if err := d.connect(ctx); err != nil {
 		return 0, err
 	}
@@ -66,7 +66,7 @@ func (d *Docker) AnonymousMemory(ctx context.Context, id string) (uint64, error)
 	return max(m["anon"]+m["shmem"], m["total_rss"], m["total_active_anon"]+m["total_inactive_anon"]), err
 }
 
-func (d *Docker) queryUsage(ctx context.Context, id string) (time.Duration, uint64, error) {
+func (d *Engine) queryUsage(ctx context.Context, id string) (time.Duration, uint64, error) {
 	stats, err := d.queryStats(ctx, id)
 	if err != nil {
 		return 0, 0, err
@@ -130,7 +130,7 @@ func (v cgroupValue) read(root fs.FS) (uint64, error) {
 
 // CPUTime returns the CPU time that a container has used since it started. It reads the container's cgroup if that is
 // visible from here, because autoscaling asks each second.
-func (d *Docker) CPUTime(ctx context.Context, id string) (time.Duration, error) {
+func (d *Engine) CPUTime(ctx context.Context, id string) (time.Duration, error) {
 	if process, visible := d.findMainProcess(ctx, id); visible {
 		if cpu, _, err := process.readUsage(ctx); err == nil {
 			return cpu, nil

@@ -83,7 +83,7 @@ func TestAPIVersionIsRenegotiatedAfterUpgrade(t *testing.T) {
 	}
 	defer os.RemoveAll(dir)
 	path := filepath.Join(dir, "docker.sock")
-	d, err := NewDocker("unix://" + path)
+	d, err := New("unix://" + path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -122,7 +122,7 @@ func TestRootlessEngineHasNoBridgeAddress(t *testing.T) {
 	defer os.RemoveAll(dir)
 	path := filepath.Join(dir, "docker.sock")
 	defer versionProxy{24, 43, "name=rootless"}.start(t, path)()
-	d, err := NewDocker("unix://" + path)
+	d, err := New("unix://" + path)
 	if err != nil {
 		t.Fatal(err)
 	}

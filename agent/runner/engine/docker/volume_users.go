@@ -15,7 +15,8 @@ import (
 
 // VolumeUsers returns the running and paused containers that have all the labels and mount one of
 // dirs. It inspects none, so a container that is slow to start or stop does not delay it.
-func (d *Docker) VolumeUsers(ctx context.Context, labels map[string]string, dirs []string) ([]engine.VolumeUser, error) {
+func (d *Engine) VolumeUsers(ctx context.Context, labels map[string]string,
+	dirs []string) ([]engine.VolumeUser, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 
@@ -54,7 +55,7 @@ func bindSource(source string) string {
 }
 
 // Terminate sends a container its stop signal, and neither waits for it nor removes it.
-func (d *Docker) Terminate(ctx context.Context, id string) error {
+func (d *Engine) Terminate(ctx context.Context, id string) error {
 	return d.changeState(ctx, "terminate", id, engine.StateExited, func(ctx context.Context) error {
 		c, err := d.api().ContainerInspect(ctx, id)
 		if err != nil {

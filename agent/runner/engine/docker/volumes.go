@@ -18,10 +18,10 @@ import (
 
 // ConfigureVolumes must be called before the engine is used. Without it, a VOLUME outside the
 // spec's volumes is deleted with its container.
-func (d *Docker) ConfigureVolumes(c VolumeConfig) { d.volumes = c }
+func (d *Engine) ConfigureVolumes(c VolumeConfig) { d.volumes = c }
 
 // ImageVolumes returns the paths of an image's VOLUME instructions, sorted.
-func (d *Docker) ImageVolumes(ctx context.Context, image string) ([]string, error) {
+func (d *Engine) ImageVolumes(ctx context.Context, image string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	if err := d.connect(ctx); err != nil {
@@ -41,7 +41,7 @@ type imageConfig struct {
 	hasRelativeVolume   bool // a VOLUME was written without the leading slash
 }
 
-func (d *Docker) inspectImage(ctx context.Context, name string) (imageConfig, error) {
+func (d *Engine) inspectImage(ctx context.Context, name string) (imageConfig, error) {
 	found, err := d.api().ImageInspect(ctx, name)
 	if err != nil {
 		return imageConfig{}, fmt.Errorf("inspect image %s: %w", name, classifyCreate(err))
@@ -61,7 +61,7 @@ func (d *Docker) inspectImage(ctx context.Context, name string) (imageConfig, er
 
 // resolveImage finds the image by name, so that users recognize it in listings. It uses the ID
 // instead if the name now refers to another image and the requested one still exists.
-func (d *Docker) resolveImage(ctx context.Context, s engine.Spec) (imageConfig, error) {
+func (d *Engine) resolveImage(ctx context.Context, s engine.Spec) (imageConfig, error) {
 	named, err := d.inspectImage(ctx, s.Image)
 	if err != nil && !errdefs.IsNotFound(err) {
 		return named, err
@@ -83,7 +83,7 @@ type containerPlan struct {
 }
 
 // planContainer decides where each VOLUME of the image is stored. It changes nothing.
-func (d *Docker) planContainer(ctx context.Context, s engine.Spec) (containerPlan, error) {
+func (d *Engine) planContainer(ctx context.Context, s engine.Spec) (containerPlan, error) {
 	image, err := d.resolveImage(ctx, s)
 	if err != nil {
 		return containerPlan{}, err
@@ -123,7 +123,7 @@ func (d *Docker) planContainer(ctx context.Context, s engine.Spec) (containerPla
 }
 
 // linksSource is the host directory that is mounted at linksTarget, or "" if none is needed.
-func (d *Docker) linksSource(l volumeLayout) string {
+func (d *Engine) linksSource(l volumeLayout) string {
 	if len(l.nested) == 0 {
 		return ""
 	}
@@ -131,7 +131,7 @@ func (d *Docker) linksSource(l volumeLayout) string {
 }
 
 // prepareVolumes creates the directories that a container mounts and that are missing.
-func (d *Docker) prepareVolumes(ctx context.Context, p containerPlan) error {
+func (d *Engine) prepareVolumes(ctx context.Context, p containerPlan) error {
 	var seeded []string
 	for _, m := range p.layout.mounts {
 		if !m.IsVolume() || !isMissing(m.Source) {
@@ -172,7 +172,7 @@ func (d *Docker) prepareVolumes(ctx context.Context, p containerPlan) error {
 	return nil
 }
 
-func (d *Docker) recordSeed(volume, files string) {
+func (d *Engine) recordSeed(volume, files string) {
 	if d.volumes.Seeded == nil {
 		return
 	}
@@ -184,7 +184,7 @@ func (d *Docker) recordSeed(volume, files string) {
 // promoteKept turns the directory that has held a container's VOLUME into the new volume at that
 // path. It leaves a symlink, so that a rollback to the spec without the volume still finds the
 // data.
-func (d *Docker) promoteKept(p containerPlan, volume engine.Mount) (promoted bool, err error) {
+func (d *Engine) promoteKept(p containerPlan, volume engine.Mount) (promoted bool, err error) {
 	keepDir := d.volumes.keepDir(p.Labels)
 	if keepDir == "" {
 		return false, nil
@@ -212,7 +212,7 @@ func (d *Docker) promoteKept(p containerPlan, volume engine.Mount) (promoted boo
 // seedNested creates the directory of a nested VOLUME if it is missing, because programs expect it
 // to exist. A mount point left by an anonymous volume counts as missing, because only root could
 // write to it.
-func (d *Docker) seedNested(ctx context.Context, p containerPlan, n nestedVolume) error {
+func (d *Engine) seedNested(ctx context.Context, p containerPlan, n nestedVolume) error {
 	state := stateBelow(n.volume.Source, n.subpath())
 	if state != dirMissing && state != dirMountPoint {
 		return nil

@@ -21,7 +21,7 @@ import (
 // volumeFixture is a Docker engine with a volume directory and an image of its own.
 type volumeFixture struct {
 	enginetest.Fixture
-	d   *Docker
+	d   *Engine
 	dir string
 }
 
@@ -32,7 +32,7 @@ func newVolumeFixture(t *testing.T, instructions ...string) volumeFixture {
 		testutil.Missing(t, "only root can inspect and remove the files of other users")
 	}
 	b := volumeFixture{Fixture: dockerFixture(t), dir: filepath.Join(t.TempDir(), "volumes")}
-	b.d = b.Engine.(*Docker)
+	b.d = b.Engine.(*Engine)
 	b.d.ConfigureVolumes(VolumeConfig{Dir: b.dir, KeepIn: func(labels map[string]string) string { return labels["keep"] }})
 	b.Image = importVolumeImage(t, instructions...)
 	t.Cleanup(func() { dockerCLI(t, "rmi", b.Image) }) // fails if a helper container is left
@@ -105,7 +105,8 @@ func (f volumeFixture) serve(t *testing.T, s engine.Spec) engine.Container {
 
 func writeInContainer(t *testing.T, s engine.Spec, path, text string) {
 	t.Helper()
-	if _, err := enginetest.HTTPGet(enginetest.HostAddr(s), "/file?"+url.Values{"path": {path}, "text": {text}}.Encode()); err != nil {
+	if _, err := enginetest.HTTPGet(enginetest.HostAddr(s),
+		"/file?"+url.Values{"path": {path}, "text": {text}}.Encode()); err != nil {
 		t.Fatalf("write %s in the container: %v", path, err)
 	}
 }

@@ -47,7 +47,7 @@ func (h *eventHub) takeLost(s *subscriber) bool {
 
 // Events returns the events of the containers that have all the labels. A reader that is too slow
 // loses events and gets a Resync event. The channel is closed when ctx is done.
-func (p *Process) Events(ctx context.Context, labels map[string]string) <-chan engine.Event {
+func (p *Engine) Events(ctx context.Context, labels map[string]string) <-chan engine.Event {
 	h := &p.hub
 	s := &subscriber{labels: labels, in: make(chan engine.Event, engine.EventBuffer)}
 

@@ -18,7 +18,7 @@ import (
 
 // Exec runs a command with the user, environment and working directory of a running container. When
 // ctx is done, the command's process group is killed.
-func (p *Process) Exec(ctx context.Context, id string, command []string) (engine.ExecResult, error) {
+func (p *Engine) Exec(ctx context.Context, id string, command []string) (engine.ExecResult, error) {
 	var out engine.TailBuffer
 	code, killed, err := p.runExec(ctx, id, engine.Session{Command: command, Out: &out, Err: &out})
 	if err != nil {
@@ -29,7 +29,7 @@ func (p *Process) Exec(ctx context.Context, id string, command []string) (engine
 
 // Attach runs an interactive command like Exec does, and returns its exit code. The command is
 // killed when ctx is done.
-func (p *Process) Attach(ctx context.Context, id string, s engine.Session) (code int, err error) {
+func (p *Engine) Attach(ctx context.Context, id string, s engine.Session) (code int, err error) {
 	if s.Terminal {
 		return 0, errNoTerminal
 	}
@@ -41,14 +41,14 @@ func (p *Process) Attach(ctx context.Context, id string, s engine.Session) (code
 }
 
 // RunOnce is not supported, because there is no image to run another command from.
-func (p *Process) RunOnce(context.Context, engine.Spec) (int, error) { return 0, errOneOffUnsupported }
+func (p *Engine) RunOnce(context.Context, engine.Spec) (int, error) { return 0, errOneOffUnsupported }
 
 var errOneOffUnsupported = errors.New("the process engine cannot run one-off containers: use 'orchctl exec' with a running container, or use the Docker Engine")
 
 var errNoTerminal = errors.New("the process engine cannot allocate a terminal: omit -t, or use the Docker Engine")
 
 // runExec runs a command until it exits. killed is true if it had to be killed.
-func (p *Process) runExec(ctx context.Context, id string, s engine.Session) (code int, killed bool, err error) {
+func (p *Engine) runExec(ctx context.Context, id string, s engine.Session) (code int, killed bool, err error) {
 	c, err := p.find(id)
 	if err != nil {
 		return 0, false, err

@@ -9,7 +9,7 @@ import (
 )
 
 // Pause freezes a container's process group. It succeeds if the container is already paused.
-func (p *Process) Pause(ctx context.Context, id string) error {
+func (p *Engine) Pause(ctx context.Context, id string) error {
 	c, err := p.find(id)
 	if err != nil {
 		return err
@@ -33,17 +33,17 @@ func (p *Process) Pause(ctx context.Context, id string) error {
 }
 
 // Resume unfreezes a paused container. It succeeds if the container is already running.
-func (p *Process) Resume(_ context.Context, id string) error {
+func (p *Engine) Resume(_ context.Context, id string) error {
 	return p.signalGroup(id, syscall.SIGCONT)
 }
 
 // Crash kills a container without removing it, to simulate a crash. It succeeds if the container
 // has already exited.
-func (p *Process) Crash(_ context.Context, id string) error {
+func (p *Engine) Crash(_ context.Context, id string) error {
 	return p.signalGroup(id, syscall.SIGKILL)
 }
 
-func (p *Process) signalGroup(id string, s syscall.Signal) error {
+func (p *Engine) signalGroup(id string, s syscall.Signal) error {
 	c, err := p.find(id)
 	if err != nil {
 		return err

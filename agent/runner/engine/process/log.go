@@ -77,7 +77,7 @@ func keepTail(from, to string, skip int64) error {
 }
 
 // Logs copies a container's output to w. Timestamps are not supported.
-func (p *Process) Logs(ctx context.Context, id string, o engine.Output, w io.Writer) error {
+func (p *Engine) Logs(ctx context.Context, id string, o engine.Output, w io.Writer) error {
 	if !o.Since.IsZero() {
 		return engine.ErrNoTimes
 	}
@@ -91,7 +91,7 @@ func (p *Process) Logs(ctx context.Context, id string, o engine.Output, w io.Wri
 	return nil
 }
 
-func (p *Process) copyLog(ctx context.Context, c *childProcess, follow bool, tail int, w io.Writer) error {
+func (p *Engine) copyLog(ctx context.Context, c *childProcess, follow bool, tail int, w io.Writer) error {
 	var old []byte // at most the spec's log size times its number of files
 	files := logFiles(c.logPath(p.cfg.Dir), c.LogMaxFiles)
 	for i := len(files) - 1; i > 0; i-- {

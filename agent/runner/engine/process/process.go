@@ -15,8 +15,8 @@ import (
 	"orch/agent/runner/engine"
 )
 
-// ProcessConfig configures a process engine.
-type ProcessConfig struct {
+// Config configures a process engine.
+type Config struct {
 	// Binaries maps each image name to the executable that is run for it.
 	Binaries map[string]string
 	// Dir holds a JSON record and the log files of each container. Only one daemon may use it at a
@@ -38,12 +38,12 @@ const DefaultListenEnv = "ACTS_LISTEN"
 // an adopted process, an external pause, or a log that needs rotating.
 const watchInterval = 100 * time.Millisecond
 
-// Process runs containers as child processes, for hosts without a Docker Engine. The processes
+// Engine runs containers as child processes, for hosts without a Docker Engine. The processes
 // outlive the daemon and are found again through their records. A container exits when its main
 // process does, and the rest of its process group is then killed. Memory, CPU and process limits
 // are not enforced.
-type Process struct {
-	cfg   ProcessConfig
+type Engine struct {
+	cfg   Config
 	names engine.NameLocks
 	hub   eventHub
 
@@ -57,9 +57,9 @@ type Process struct {
 	watchDone chan struct{}
 }
 
-// OpenProcess loads the records that an earlier daemon left in cfg.Dir, and watches their processes
+// Open loads the records that an earlier daemon left in cfg.Dir, and watches their processes
 // until Close.
-func OpenProcess(cfg ProcessConfig) (*Process, error) {
+func Open(cfg Config) (*Engine, error) {
 	if !filepath.IsAbs(cfg.Dir) {
 		return nil, fmt.Errorf("process directory %q must be an absolute path", cfg.Dir)
 	}
@@ -69,7 +69,7 @@ func OpenProcess(cfg ProcessConfig) (*Process, error) {
 		return nil, fmt.Errorf("create process directory: %w", err)
 	}
 
-	p := &Process{cfg: cfg, children: map[string]*childProcess{}, watchDone: make(chan struct{})}
+	p := &Engine{cfg: cfg, children: map[string]*childProcess{}, watchDone: make(chan struct{})}
 	records, err := loadRecords(cfg.Dir)
 	if err != nil {
 		return nil, err
@@ -94,13 +94,13 @@ func OpenProcess(cfg ProcessConfig) (*Process, error) {
 }
 
 // Name returns "process".
-func (p *Process) Name() string { return "process" }
+func (p *Engine) Name() string { return "process" }
 
 // Ping always succeeds, because there is no external engine.
-func (p *Process) Ping(context.Context) error { return nil }
+func (p *Engine) Ping(context.Context) error { return nil }
 
 // Close stops watching the containers. They keep running.
-func (p *Process) Close() error {
+func (p *Engine) Close() error {
 	p.mu.Lock()
 	p.closed = true
 	p.mu.Unlock()
@@ -110,10 +110,10 @@ func (p *Process) Close() error {
 }
 
 // Image returns a zero Image, because an executable has no identity besides its path.
-func (p *Process) Image(context.Context, string) (engine.Image, error) { return engine.Image{}, nil }
+func (p *Engine) Image(context.Context, string) (engine.Image, error) { return engine.Image{}, nil }
 
 // HasImage reports whether an executable exists for image.
-func (p *Process) HasImage(_ context.Context, image string) (bool, error) {
+func (p *Engine) HasImage(_ context.Context, image string) (bool, error) {
 	path, ok := p.cfg.Binaries[image]
 	if !ok {
 		return false, nil
@@ -129,7 +129,7 @@ func (p *Process) HasImage(_ context.Context, image string) (bool, error) {
 }
 
 // find returns a container by ID or name.
-func (p *Process) find(id string) (*childProcess, error) {
+func (p *Engine) find(id string) (*childProcess, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if c, ok := p.children[id]; ok {
@@ -144,7 +144,7 @@ func (p *Process) find(id string) (*childProcess, error) {
 }
 
 // Inspect returns one container by ID or name.
-func (p *Process) Inspect(_ context.Context, id string) (engine.Container, error) {
+func (p *Engine) Inspect(_ context.Context, id string) (engine.Container, error) {
 	c, err := p.find(id)
 	if err != nil {
 		return engine.Container{}, err
@@ -153,7 +153,7 @@ func (p *Process) Inspect(_ context.Context, id string) (engine.Container, error
 }
 
 // List returns every container that has all the labels, running or not.
-func (p *Process) List(_ context.Context, labels map[string]string) ([]engine.Container, error) {
+func (p *Engine) List(_ context.Context, labels map[string]string) ([]engine.Container, error) {
 	out := []engine.Container{}
 	for _, c := range p.allChildren() {
 		if engine.HasLabels(c.Labels, labels) {
@@ -163,14 +163,14 @@ func (p *Process) List(_ context.Context, labels map[string]string) ([]engine.Co
 	return out, nil
 }
 
-func (p *Process) allChildren() []*childProcess {
+func (p *Engine) allChildren() []*childProcess {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Collect(maps.Values(p.children))
 }
 
 // inspectChild returns the current state of a container.
-func (p *Process) inspectChild(c *childProcess) engine.Container {
+func (p *Engine) inspectChild(c *childProcess) engine.Container {
 	p.refreshState(c)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -188,7 +188,7 @@ func (p *Process) inspectChild(c *childProcess) engine.Container {
 }
 
 // refreshState updates a container's state from the kernel's view of its process.
-func (p *Process) refreshState(c *childProcess) {
+func (p *Engine) refreshState(c *childProcess) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if c.State != engine.StateRunning {
@@ -205,7 +205,7 @@ func (p *Process) refreshState(c *childProcess) {
 }
 
 // recordExit records that a container's process has exited. The caller holds p.mu.
-func (p *Process) recordExit(c *childProcess, code int, reason string) {
+func (p *Engine) recordExit(c *childProcess, code int, reason string) {
 	if c.State != engine.StateRunning {
 		return
 	}
@@ -224,7 +224,7 @@ func (p *Process) recordExit(c *childProcess, code int, reason string) {
 }
 
 // watch polls every container until Close.
-func (p *Process) watch(ctx context.Context) {
+func (p *Engine) watch(ctx context.Context) {
 	defer close(p.watchDone)
 	tick := time.NewTicker(watchInterval)
 	defer tick.Stop()
@@ -242,5 +242,6 @@ func (p *Process) watch(ctx context.Context) {
 	}
 }
 
-// BeforeRemoval is like that of Docker.
-func (p *Process) BeforeRemoval(f func(context.Context, engine.Container)) { p.beforeRemoval = f }
+// BeforeRemoval sets a function that is called for each container that has exited and is about to be
+// removed. Set it before the engine is used.
+func (p *Engine) BeforeRemoval(f func(context.Context, engine.Container)) { p.beforeRemoval = f }

@@ -15,9 +15,9 @@ import (
 
 const processImage = "served:latest"
 
-func openProcess(t *testing.T, dir string) *Process {
+func openProcess(t *testing.T, dir string) *Engine {
 	t.Helper()
-	p, err := OpenProcess(ProcessConfig{Binaries: map[string]string{processImage: enginetest.Service.Binary}, Dir: dir})
+	p, err := Open(Config{Binaries: map[string]string{processImage: enginetest.Service.Binary}, Dir: dir})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,7 +55,7 @@ func TestExistingVolumeIsNotTouched(t *testing.T) {
 	t.Run("process", func(t *testing.T) { enginetest.CheckExistingVolume(t, processFixture(t)) })
 }
 
-func signalContainer(t *testing.T, p *Process, c engine.Container, sig syscall.Signal) {
+func signalContainer(t *testing.T, p *Engine, c engine.Container, sig syscall.Signal) {
 	t.Helper()
 	child, err := p.find(c.ID)
 	if err != nil {
@@ -153,7 +153,7 @@ func TestProcessRefusesDamagedRecord(t *testing.T) {
 	if err := os.WriteFile(dir+"/abc.json", []byte(`{"id":`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	p, err := OpenProcess(ProcessConfig{Dir: dir})
+	p, err := Open(Config{Dir: dir})
 	if err == nil {
 		p.Close()
 		t.Fatal("opened a directory with a damaged record")
@@ -207,7 +207,7 @@ func TestProcessLogIsLimited(t *testing.T) {
 
 func TestProcessEnvironment(t *testing.T) {
 	t.Setenv("A_SECRET_OF_THE_DAEMON", "1")
-	p, err := OpenProcess(ProcessConfig{
+	p, err := Open(Config{
 		Binaries: map[string]string{processImage: enginetest.Service.Binary}, Dir: t.TempDir(), KeepUser: true,
 	})
 	if err != nil {
@@ -237,7 +237,7 @@ func TestProcessEnvironment(t *testing.T) {
 
 // A plain process would see the host's file at that path.
 func TestProcessRejectsFileMounts(t *testing.T) {
-	p, err := OpenProcess(ProcessConfig{Binaries: map[string]string{processImage: enginetest.Service.Binary}, Dir: t.TempDir(), KeepUser: true})
+	p, err := Open(Config{Binaries: map[string]string{processImage: enginetest.Service.Binary}, Dir: t.TempDir(), KeepUser: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -267,7 +267,7 @@ func TestUnreachableVolumeDirIsRejected(t *testing.T) {
 }
 
 func TestSlowEventReaderGetsResync(t *testing.T) {
-	var p Process
+	var p Engine
 	events := p.Events(t.Context(), nil)
 	for range 2*engine.EventBuffer + 2 {
 		p.hub.publish(engine.Event{Kind: "die"})

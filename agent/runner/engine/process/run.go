@@ -25,7 +25,7 @@ import (
 
 // Run starts a container, or adopts a running one with the same name and all the labels. If such a
 // container exists but is not running, it is removed and recreated.
-func (p *Process) Run(ctx context.Context, s engine.Spec) (engine.Container, error) {
+func (p *Engine) Run(ctx context.Context, s engine.Spec) (engine.Container, error) {
 	c, err := p.run(ctx, s)
 	if err != nil {
 		return engine.Container{}, fmt.Errorf("run %s: %w", s.Name, err)
@@ -33,7 +33,7 @@ func (p *Process) Run(ctx context.Context, s engine.Spec) (engine.Container, err
 	return c, nil
 }
 
-func (p *Process) run(ctx context.Context, s engine.Spec) (engine.Container, error) {
+func (p *Engine) run(ctx context.Context, s engine.Spec) (engine.Container, error) {
 	if err := s.Validate(); err != nil {
 		return engine.Container{}, err
 	}
@@ -89,7 +89,7 @@ func (p *Process) run(ctx context.Context, s engine.Spec) (engine.Container, err
 }
 
 // reserve claims the name and the port, in memory and on disk.
-func (p *Process) reserve(s engine.Spec) (*childProcess, error) {
+func (p *Engine) reserve(s engine.Spec) (*childProcess, error) {
 	s = s.WithDefaults()
 	size, err := units.RAMInBytes(s.LogMaxSize)
 	if err != nil {
@@ -135,7 +135,7 @@ func (p *Process) reserve(s engine.Spec) (*childProcess, error) {
 
 // buildCommand returns the command for a container. It runs in its own session, without a terminal
 // and without the daemon's environment.
-func (p *Process) buildCommand(s engine.Spec) (*exec.Cmd, error) {
+func (p *Engine) buildCommand(s engine.Spec) (*exec.Cmd, error) {
 	user := s.User
 	if p.cfg.KeepUser || os.Geteuid() != 0 {
 		user = ""
@@ -190,7 +190,7 @@ func hostPath(v string, mounts []engine.Mount) string {
 
 // start starts the process. It gets the container's ID in its environment, so that findStarted can
 // match it to its record if the daemon dies before the record is updated.
-func (p *Process) start(c *childProcess, cmd *exec.Cmd) error {
+func (p *Engine) start(c *childProcess, cmd *exec.Cmd) error {
 	logFile, err := os.OpenFile(c.logPath(p.cfg.Dir), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return fmt.Errorf("open log: %w", err)
@@ -224,7 +224,7 @@ func (p *Process) start(c *childProcess, cmd *exec.Cmd) error {
 }
 
 // wait waits for the child to exit and records that. The child may outlive Close and this daemon.
-func (p *Process) wait(c *childProcess, cmd *exec.Cmd) {
+func (p *Engine) wait(c *childProcess, cmd *exec.Cmd) {
 	err := cmd.Wait()
 	c.Process.killGroup() // kill any remaining children
 	code, reason := cmd.ProcessState.ExitCode(), ""
@@ -252,7 +252,8 @@ func makeVolumes(mounts []engine.Mount, user string) error {
 
 		if numeric && os.Geteuid() == 0 {
 			if err := os.Chown(m.Source, uid, gid); err != nil {
-				return errors.Join(fmt.Errorf("change owner of volume directory to user %s: %w", user, err), os.Remove(m.Source))
+				return errors.Join(fmt.Errorf("change owner of volume directory to user %s: %w", user, err),
+					os.Remove(m.Source))
 			}
 		}
 

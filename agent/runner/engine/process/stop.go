@@ -21,7 +21,7 @@ const (
 
 // Kill kills and removes a container, even if it is paused. It succeeds if the container does not
 // exist.
-func (p *Process) Kill(ctx context.Context, id string) error {
+func (p *Engine) Kill(ctx context.Context, id string) error {
 	c, err := p.find(id)
 	if err != nil {
 		return nil
@@ -29,7 +29,7 @@ func (p *Process) Kill(ctx context.Context, id string) error {
 	return p.kill(ctx, c)
 }
 
-func (p *Process) kill(ctx context.Context, c *childProcess) error {
+func (p *Engine) kill(ctx context.Context, c *childProcess) error {
 	if proc, running := p.runningProcess(c); running {
 		proc.killGroup()
 		if !p.waitForExit(ctx, c, killTimeout) {
@@ -45,13 +45,13 @@ func (p *Process) kill(ctx context.Context, c *childProcess) error {
 
 // Stop sends SIGTERM, then SIGKILL after grace, and removes the container. It succeeds if the
 // container does not exist.
-func (p *Process) Stop(ctx context.Context, id string, grace time.Duration) error {
+func (p *Engine) Stop(ctx context.Context, id string, grace time.Duration) error {
 	_, err := p.StopOrKill(ctx, id, grace)
 	return err
 }
 
 // StopOrKill is Stop, and reports whether it came to SIGKILL.
-func (p *Process) StopOrKill(ctx context.Context, id string, grace time.Duration) (killed bool, err error) {
+func (p *Engine) StopOrKill(ctx context.Context, id string, grace time.Duration) (killed bool, err error) {
 	c, err := p.find(id)
 	if err != nil {
 		return false, nil
@@ -70,7 +70,7 @@ func (p *Process) StopOrKill(ctx context.Context, id string, grace time.Duration
 }
 
 // runningProcess returns a container's process and whether it is running.
-func (p *Process) runningProcess(c *childProcess) (processIdentity, bool) {
+func (p *Engine) runningProcess(c *childProcess) (processIdentity, bool) {
 	p.refreshState(c)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -78,7 +78,7 @@ func (p *Process) runningProcess(c *childProcess) (processIdentity, bool) {
 }
 
 // waitForExit reports whether a container exits within limit.
-func (p *Process) waitForExit(ctx context.Context, c *childProcess, limit time.Duration) bool {
+func (p *Engine) waitForExit(ctx context.Context, c *childProcess, limit time.Duration) bool {
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
 	tick := time.NewTicker(exitPollInterval)
@@ -98,7 +98,7 @@ func (p *Process) waitForExit(ctx context.Context, c *childProcess, limit time.D
 }
 
 // removeChild removes a container's record and logs.
-func (p *Process) removeChild(c *childProcess) {
+func (p *Engine) removeChild(c *childProcess) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if _, ok := p.children[c.ID]; !ok {

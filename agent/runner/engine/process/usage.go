@@ -14,7 +14,7 @@ import (
 const userTick = 10 * time.Millisecond
 
 // OpenUsage returns a reader for a process. Children that still run are not included.
-func (p *Process) OpenUsage(_ context.Context, id string) (engine.UsageReader, error) {
+func (p *Engine) OpenUsage(_ context.Context, id string) (engine.UsageReader, error) {
 	c, err := p.find(id)
 	if err != nil {
 		return nil, err
@@ -35,12 +35,13 @@ func (p *Process) OpenUsage(_ context.Context, id string) (engine.UsageReader, e
 		if err != nil {
 			return 0, 0, fmt.Errorf("%w: %w", engine.ErrNotFound, err)
 		}
-		return (time.Duration(s.UTime+s.STime) + time.Duration(s.CUTime+s.CSTime)) * userTick, uint64(s.ResidentMemory()), nil
+		ticks := time.Duration(s.UTime+s.STime) + time.Duration(s.CUTime+s.CSTime)
+		return ticks * userTick, uint64(s.ResidentMemory()), nil
 	}, nil
 }
 
 // CPUTime returns the CPU time of a process and of its children that have exited.
-func (p *Process) CPUTime(ctx context.Context, id string) (time.Duration, error) {
+func (p *Engine) CPUTime(ctx context.Context, id string) (time.Duration, error) {
 	read, err := p.OpenUsage(ctx, id)
 	if err != nil {
 		return 0, err
@@ -50,4 +51,4 @@ func (p *Process) CPUTime(ctx context.Context, id string) (time.Duration, error)
 }
 
 // AnonymousMemory returns 0, because a process has no memory limit to reach.
-func (p *Process) AnonymousMemory(context.Context, string) (uint64, error) { return 0, nil }
+func (p *Engine) AnonymousMemory(context.Context, string) (uint64, error) { return 0, nil }

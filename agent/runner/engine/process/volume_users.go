@@ -11,14 +11,14 @@ import (
 	"orch/agent/runner/engine"
 )
 
-// PeekProcesses returns the containers that dir holds now, for a program other than the daemon that
+// Peek returns the containers that dir holds now, for a program other than the daemon that
 // owns it. The result writes nothing to dir and needs no Close. It can list and signal containers.
-func PeekProcesses(dir string) (*Process, error) {
+func Peek(dir string) (*Engine, error) {
 	records, err := loadRecords(dir)
 	if err != nil {
 		return nil, err
 	}
-	p := &Process{cfg: ProcessConfig{Dir: dir}, children: map[string]*childProcess{}, closed: true}
+	p := &Engine{cfg: Config{Dir: dir}, children: map[string]*childProcess{}, closed: true}
 	for _, r := range records {
 		c := &childProcess{containerRecord: r, done: make(chan struct{})}
 		if r.State == engine.StateCreated {
@@ -31,7 +31,7 @@ func PeekProcesses(dir string) (*Process, error) {
 
 // VolumeUsers returns the running and paused containers that have all the labels and mount one of
 // dirs.
-func (p *Process) VolumeUsers(_ context.Context, labels map[string]string, dirs []string) ([]engine.VolumeUser, error) {
+func (p *Engine) VolumeUsers(_ context.Context, labels map[string]string, dirs []string) ([]engine.VolumeUser, error) {
 	var users []engine.VolumeUser
 	for _, c := range p.allChildren() {
 		proc, running := p.runningProcess(c)
@@ -43,7 +43,8 @@ func (p *Process) VolumeUsers(_ context.Context, labels map[string]string, dirs 
 			paths = proc.environmentValues()
 		}
 		if slices.ContainsFunc(paths, func(path string) bool { return engine.IsInAny(path, dirs) }) {
-			users = append(users, engine.VolumeUser{ID: c.ID, Name: c.Name, Paused: p.inspectChild(c).State == engine.StatePaused})
+			users = append(users, engine.VolumeUser{ID: c.ID, Name: c.Name,
+				Paused: p.inspectChild(c).State == engine.StatePaused})
 		}
 	}
 	return users, nil
@@ -68,7 +69,7 @@ func (p processIdentity) environmentValues() (values []string) {
 }
 
 // Terminate sends a container SIGTERM, and neither waits for it nor removes it.
-func (p *Process) Terminate(ctx context.Context, id string) error {
+func (p *Engine) Terminate(ctx context.Context, id string) error {
 	c, err := p.find(id)
 	if err != nil {
 		return err

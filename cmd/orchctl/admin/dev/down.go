@@ -90,7 +90,7 @@ func (d *devCluster) purgeContainers(ctx context.Context, n int) error {
 
 // removeContainerFiles removes a directory in which files may belong to the users of containers.
 func removeContainerFiles(ctx context.Context, dir string) error {
-	e, err := docker.NewDocker("")
+	e, err := docker.New("")
 	if err != nil { // the process engine does not need Docker
 		return os.RemoveAll(dir)
 	}
@@ -105,7 +105,7 @@ func (d *devCluster) removeImages(ctx context.Context) error {
 	if len(names) == 0 {
 		return nil
 	}
-	e, err := docker.NewDocker("")
+	e, err := docker.New("")
 	if err != nil {
 		return err
 	}

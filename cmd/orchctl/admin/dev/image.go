@@ -76,7 +76,7 @@ func (d *devCluster) chooseEngine(ctx context.Context, requested string) error {
 		return nil
 	}
 
-	e, err := docker.NewDocker("")
+	e, err := docker.New("")
 	if err != nil {
 		return err
 	}
@@ -129,7 +129,7 @@ func (d *devCluster) ensureImage(ctx context.Context, name string) error {
 		return nil
 	}
 
-	e, err := docker.NewDocker("")
+	e, err := docker.New("")
 	if err != nil {
 		return err
 	}

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"orch/agent/runner/engine/docker"
+	dockerengine "orch/agent/runner/engine/docker"
 )
 
 // dockerContextHost returns the address of a Docker context, or of the current one if name is
@@ -79,10 +79,10 @@ func dockerHost() (string, error) {
 }
 
 // connect connects to the engine that the docker command would use.
-func connect() (*docker.Docker, error) {
+func connect() (*dockerengine.Engine, error) {
 	host, err := dockerHost()
 	if err != nil {
 		return nil, err
 	}
-	return docker.NewDocker(host)
+	return dockerengine.New(host)
 }

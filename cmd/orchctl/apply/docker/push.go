@@ -15,7 +15,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/images/imagestore"
 	"orch/agent/runner/engine"
-	"orch/agent/runner/engine/docker"
+	dockerengine "orch/agent/runner/engine/docker"
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/cli/await"
 	"orch/fsm"
@@ -37,7 +37,7 @@ type PushResult struct {
 }
 
 // OpenImage connects to the local Docker Engine and looks up an image in it.
-func OpenImage(ctx context.Context, name string) (*docker.Docker, engine.Image, error) {
+func OpenImage(ctx context.Context, name string) (*dockerengine.Engine, engine.Image, error) {
 	d, err := connect()
 	if err != nil {
 		return nil, engine.Image{}, err
@@ -92,7 +92,7 @@ func Push(ctx context.Context, session *cli.Session, c *api.Client, local string
 }
 
 // sendLayers exports the image and uploads the wanted layers, each from its resume offset.
-func sendLayers(ctx context.Context, session *cli.Session, c *api.Client, d *docker.Docker, id string, o api.ImageOffer, offsets map[string]int64, sent *int64) ([]byte, error) {
+func sendLayers(ctx context.Context, session *cli.Session, c *api.Client, d *dockerengine.Engine, id string, o api.ImageOffer, offsets map[string]int64, sent *int64) ([]byte, error) {
 	dir, err := createLayerDir()
 	if err != nil {
 		return nil, err

@@ -62,6 +62,7 @@ func CheckExistingVolume(t *testing.T, b Fixture) {
 }
 
 // WantOwner checks "UID:GID MODE".
+// WantOwner checks the owner and mode of a file, given as "UID:GID MODE".
 func WantOwner(t *testing.T, path, want string) {
 	t.Helper()
 	var st syscall.Stat_t
@@ -71,6 +72,7 @@ func WantOwner(t *testing.T, path, want string) {
 	}
 }
 
+// WantEntries checks the names in a directory.
 func WantEntries(t *testing.T, dir string, want ...string) {
 	t.Helper()
 	got, err := fs.Glob(os.DirFS(dir), "*")
