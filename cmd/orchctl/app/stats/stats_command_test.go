@@ -13,6 +13,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/root/clitest"
+	"orch/fsm"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -26,8 +27,8 @@ func TestFollowingStatsSurvivesALostConnection(t *testing.T) {
 	defer interrupt()
 	var calls atomic.Int32
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != "/v1/stats" {
-			http.NotFound(w, r)
+		if r.URL.Path == "/v1/node/report" {
+			json.NewEncoder(w).Encode(api.Report{Node: "n1", Level: fsm.NewestLevel})
 			return
 		}
 		switch calls.Add(1) {
