@@ -68,7 +68,7 @@ type Container struct {
 	// NextPort is the port on which the row restarts on NextNode, or 0 if it keeps its port.
 	NextPort int `json:"next_port,omitempty" level:"13"`
 
-	// Ready is true while this generation passes the service's readiness check; see Spec.IsReady.
+	// Ready is true while this generation passes the service's readiness check; see Service.IsReady.
 	Ready bool `json:"ready,omitempty" level:"14"`
 	// UnreadyReason says why the readiness check failed. It is empty until the first result.
 	UnreadyReason string `json:"unready_reason,omitempty" level:"14"`
