@@ -24,7 +24,7 @@ const (
 )
 
 // initFailedRE matches what Docker's init prints if it cannot start the container's program.
-var initFailedRE = regexp.MustCompile(`^\[FATAL tini \(\d+\)\] (exec [\r./-]{1,100} failed: [A-Za-z ]{1,50})`)
+var initFailedRE = regexp.MustCompile(`^\[FATAL tini \(\d+\)\] (exec [\w./-]{1,100} failed: [A-Za-z ]{1,50})`)
 
 // knownFailures are the errors of containers that need more than the default restrictions allow.
 // Each has the text that programs and C libraries print, and a hint that names the spec key to
