@@ -75,7 +75,8 @@ func ContinuedCheckpoint(h fsm.ProjectHistory, fresh CheckpointPlan) CheckpointP
 	taken, _ := h.Checkpoint(h.Latest().Request.Checkpoint)
 	for _, skipped := range fresh.Skipped {
 		if _, has := taken.Volume(skipped.Name); !has {
-			p.Skipped = append(p.Skipped, SkippedVolume{Name: skipped.Name, Reason: skipped.Reason})
+			p.Skipped = append(p.Skipped, SkippedVolume{Name: skipped.Name, Reason: skipped.Reason,
+				HasBackup: skipped.HasBackup})
 		}
 	}
 	return p

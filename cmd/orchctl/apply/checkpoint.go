@@ -31,6 +31,12 @@ func (a *applier) planCheckpoint(d *deployment, specs []appspec.Spec) (err error
 		return fmt.Errorf("plan the checkpoint of project %s: %w", d.project, err)
 	}
 
+	for i, v := range d.checkpoint.Skipped {
+		if _, hasBackup := request.Modes[v.Name]; hasBackup {
+			d.checkpoint.Skipped[i].HasBackup = true // a node of 1.0.0 does not say so for a continued apply
+		}
+	}
+
 	// It counts as missing until it has been taken. A new image alone needs none of a volume without a backup.
 	isMissed := func(v api.SkippedVolume) bool { return v.HasBackup || d.changesData() }
 	d.request.NoCheckpoint = len(d.checkpoint.Volumes) > 0 || slices.ContainsFunc(d.checkpoint.Skipped, isMissed)
