@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"orch/agent/api"
+	"orch/fsm"
 )
 
 // ErrNoCluster is the error of a command that lists what a cluster has, on a node that is in none.
@@ -55,3 +56,6 @@ const (
 	WithSizes    = true
 	WithoutSizes = false
 )
+
+// OldestNodeLevel is the level that release 1.0.0 supports.
+const OldestNodeLevel = fsm.ExplicitSettingsLevel

@@ -6,11 +6,8 @@ import (
 	"fmt"
 
 	"orch/agent/api"
-	"orch/fsm"
+	"orch/cmd/orchctl/cli"
 )
-
-// oldestNodeLevel is the level that release 1.0.0 supports.
-const oldestNodeLevel = fsm.ExplicitSettingsLevel
 
 // checkRelease refuses a node that is older than 1.0.0. Its responses lack fields, which a command would take
 // for empty ones.
@@ -29,7 +26,7 @@ func (a *app) checkRelease(ctx context.Context, c *api.Client) error {
 		return nil // the command's own request explains the failure
 	}
 
-	if report.SupportedLevel() < oldestNodeLevel {
+	if report.SupportedLevel() < cli.OldestNodeLevel {
 		return fmt.Errorf("node %s runs orchd %s, which is older than 1.0.0 and does not work with this orchctl: "+
 			"use the orchctl on that node, or upgrade the cluster (see docs/upgrading.md)", report.Node, report.Version)
 	}

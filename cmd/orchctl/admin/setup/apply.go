@@ -57,7 +57,7 @@ func (r *runner) apply(ctx context.Context, p plan) (Cluster, error) {
 	}
 
 	for _, m := range r.machines {
-		c.Routes[m.peerIP()+apiPort] = ssh.Route{m.target, m.bindIP() + apiPort}
+		c.Routes[m.peerIP()+apiPort] = ssh.Route{Target: m.target, Addr: m.bindIP() + apiPort}
 		if m.runsCompose || m.deferPorts {
 			c.ComposeTargets = append(c.ComposeTargets, m.target)
 		}
@@ -159,9 +159,6 @@ func (r *runner) prepare(ctx context.Context, m *machine) error {
 		}
 	}
 
-	if err := r.checkDeferral(ctx, m); err != nil {
-		return err
-	}
 	if err := r.serveAllAddresses(ctx, m); err != nil {
 		return err
 	}
@@ -181,7 +178,7 @@ func (m *machine) syncInstallation(ctx context.Context) error {
 }
 
 func (r *runner) formCluster(ctx context.Context, p plan) error {
-	first, timeout := r.machines[0], "--timeout="+r.cfg.Wait.String() // an older orchctl does not accept days
+	first, timeout := r.machines[0], "--timeout="+r.cfg.Wait.String()
 	if !first.isMember() {
 		if err := r.step(ctx, first, "creating the cluster", nil, orchctlScript, "init", timeout); err != nil {
 			return err
@@ -233,18 +230,28 @@ func (m *machine) joinToken(ctx context.Context) (string, error) {
 
 // waitUntilHealthy waits until the node reports no problem and, if version is set, runs it.
 func (r *runner) waitUntilHealthy(ctx context.Context, m *machine, version string) error {
+	err := r.waitUntil(ctx, m, "it is healthy", func() error { return m.checkHealth(ctx, version, r.down) })
+	if err != nil {
+		return err
+	}
+
+	r.warnOfImpairments(m)
+	r.progress(m, "healthy, runs orch "+ssh.Printable(m.runningVersion()))
+	return nil
+}
+
+// waitUntil repeats a check of a node's health until it passes.
+func (r *runner) waitUntil(ctx context.Context, m *machine, what string, check func() error) error {
 	deadline := time.Now().Add(r.cfg.Wait)
 	for attempt := 0; ; attempt++ {
-		err := m.checkHealth(ctx, version, r.down)
+		err := check()
 		switch {
 		case err == nil:
-			r.warnOfImpairments(m)
-			r.progress(m, "healthy, runs orch "+ssh.Printable(m.runningVersion()))
 			return nil
 		case time.Now().After(deadline):
 			return fmt.Errorf("%s: not healthy after %s: %w", m.target, appspec.FormatDuration(r.cfg.Wait), err)
 		case attempt == 0:
-			r.progress(m, "waiting until it is healthy")
+			r.progress(m, "waiting until "+what)
 		}
 
 		select {

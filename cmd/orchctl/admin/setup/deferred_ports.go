@@ -1,9 +1,7 @@
 package setup
 
 import (
-	"bytes"
 	"context"
-	"fmt"
 	"slices"
 )
 
@@ -39,24 +37,4 @@ func (r *runner) configureDeferral(ctx context.Context, m *machine) error {
 		return r.step(ctx, m, "taking ports 80 and 443, which Docker no longer publishes", nil, "rm "+file)
 	}
 	return nil
-}
-
-// checkDeferral refuses an installed release that ignores the deferral, which a package's version does not show.
-// It disables that orchd, which would take the ports as soon as Docker frees them, as in a reboot.
-func (r *runner) checkDeferral(ctx context.Context, m *machine) error {
-	if !m.deferPorts {
-		return nil
-	}
-	help, err := m.orchctl(ctx, nil, "apply", "--help")
-	if err != nil {
-		return fmt.Errorf("%s: check the installed release: %w", m.target, err)
-	}
-	if bytes.Contains(help, []byte("--take-over")) {
-		return nil
-	}
-	if err := r.step(ctx, m, "disabling orchd", nil, "systemctl -q disable --now orchd"); err != nil {
-		return err
-	}
-	return fmt.Errorf("%s: orch %s is too old to leave ports 80 and 443 to Docker: "+
-		"repeat the command with the packages of this orchctl's release", m.target, r.release.version)
 }

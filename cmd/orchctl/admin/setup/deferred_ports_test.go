@@ -40,20 +40,6 @@ func TestNewNodeLeavesWebPortsToDocker(t *testing.T) {
 	}
 }
 
-func TestReleaseWithoutDeferralIsRefused(t *testing.T) {
-	s := newStandIn(t, "Debian 12",
-		files{"usr/bin/docker": "echo '0.0.0.0:80->80/tcp'", "usr/bin/dockerd": "", "old-release": ""})
-	r, err := s.check()
-	s.must(err)
-	const want = "orch 2 is too old to leave ports 80 and 443"
-	if err := r.prepare(t.Context(), r.machines[0]); !strings.Contains(fmt.Sprint(err), want) {
-		t.Errorf("error = %v, want %q", err, want)
-	}
-	if got := s.read("disabled"); got != "orchd" {
-		t.Errorf("disabled units = %q, want orchd", got)
-	}
-}
-
 func TestDockerExcusesOnlyItsOwnWebPorts(t *testing.T) {
 	for facts, want := range map[string]string{
 		"docker=yes\nlistener=tcp *:443 caddy":         "443/tcp is in use by caddy",

@@ -2,8 +2,12 @@ package setup
 
 import (
 	"context"
+	"errors"
 	"regexp"
 	"slices"
+
+	"orch/cmd/orchctl/cli"
+	"orch/cmd/orchctl/cli/ssh"
 )
 
 var (
@@ -18,26 +22,43 @@ func isOldRelease(version string) bool {
 }
 
 func (m *machine) checkRunningRelease() {
-	if m.processVersion == "" || !isOldRelease(m.processVersion) {
-		return
+	if running := m.runningOldRelease(); running != "" {
+		m.report("%s, and a rolling upgrade needs 1.0.0 or later: either upgrade all nodes with the orchctl and "+
+			"packages of 1.0.0 first, or run %s on all nodes and repeat this command with all (docs/upgrading.md)",
+			running, m.asRoot("systemctl stop orchd.socket orchaws orchd"))
 	}
-	m.report("orchd %s is running, and a rolling upgrade needs 1.0.0 or later: either upgrade all nodes with the "+
-		"orchctl and packages of 1.0.0 first, or run %s on all nodes and repeat this command (docs/upgrading.md)",
-		m.processVersion, m.asRoot("systemctl stop orchd.socket orchaws orchd"))
+}
+
+// runningOldRelease describes an old orchd on the machine or on its peers, which the user may not have named.
+func (m *machine) runningOldRelease() string {
+	if m.processVersion != "" && isOldRelease(m.processVersion) {
+		return "orchd " + m.processVersion + " is running"
+	}
+	if m.status == nil {
+		return ""
+	}
+
+	for _, n := range m.status.Nodes {
+		if n.Level > 0 && n.Level < cli.OldestNodeLevel {
+			return ssh.Printable("node " + n.ID + " runs orchd " + n.Version)
+		}
+	}
+	return ""
 }
 
 func (m *machine) isStoppedMember() bool {
 	return m.isMember() && m.stopped && m.status == nil && m.installed != ""
 }
 
-// membersToStart returns the members that were stopped for an upgrade. If all are stopped, the installed release does
-// not matter, because an interrupted run may have replaced it.
-func membersToStart(machines []*machine) []*machine {
+// membersToStart returns the members that were stopped for an upgrade to version. An interrupted run may have
+// installed that already, and started some of the others.
+func membersToStart(machines []*machine, version string) []*machine {
 	someRun := slices.ContainsFunc(machines, func(m *machine) bool { return m.isMember() && !m.isStoppedMember() })
 
 	var stopped []*machine
 	for _, m := range machines {
-		if m.isStoppedMember() && (!someRun || isOldRelease(m.installed)) {
+		isUpgrading := !someRun || isOldRelease(m.installed) || m.installed == version
+		if m.isStoppedMember() && isUpgrading {
 			stopped = append(stopped, m)
 		}
 	}
@@ -68,5 +89,24 @@ func (r *runner) upgradeStopped(ctx context.Context, machines []*machine) error 
 		return err
 	}
 
+	// Containers keep their state while the nodes are stopped, so these services were down before.
+	if first := r.machines[0]; slices.Contains(machines, first) {
+		if err := r.waitUntil(ctx, first, "it has a leader", func() error { return first.checkLeader(ctx) }); err != nil {
+			return err
+		}
+		r.noteDownServices()
+	}
+
 	return forEach(machines, func(m *machine) error { return r.waitUntilHealthy(ctx, m, r.release.version) })
+}
+
+func (m *machine) checkLeader(ctx context.Context) error {
+	m.status = nil
+	if err := m.query(ctx, &m.status, "status"); err != nil {
+		return err
+	}
+	if m.status.Leader == "" {
+		return errors.New("there is no leader: name a majority of the nodes")
+	}
+	return nil
 }

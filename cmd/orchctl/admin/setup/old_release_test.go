@@ -1,9 +1,13 @@
 package setup
 
 import (
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+
+	"orch/agent/api"
 )
 
 const oldVersion = "0.20261231.235959+79387f95"
@@ -39,11 +43,14 @@ func TestPlanStartsStoppedMembers(t *testing.T) {
 		"all old":       {[]*machine{newStoppedMember(t, 1, oldVersion), newStoppedMember(t, 2, oldVersion)}, 0, ""},
 		"interrupted":   {[]*machine{newStoppedMember(t, 1, "2"), newStoppedMember(t, 2, "1.0.0")}, 0, ""},
 		"a late member": {[]*machine{newMember(t, 1, "2", "2"), newStoppedMember(t, 2, oldVersion)}, 1, ""},
+		"interrupted while starting": {
+			[]*machine{newMember(t, 1, "2.0.0", "2.0.0"), newStoppedMember(t, 2, "2.0.0")}, 1, "",
+		},
 		"not for an upgrade": {
 			[]*machine{newMember(t, 1, "2", "2"), newStoppedMember(t, 2, "1.0.0")}, 2, "orchd does not respond",
 		},
 	} {
-		p := makePlan(c.machines, testRelease, Config{})
+		p := makePlan(c.machines, release{version: "2.0.0", files: testRelease.files}, Config{})
 
 		if want := c.machines[c.firstNew:]; !slices.Equal(p.start, want) {
 			t.Errorf("%s: %d machines are started, want %d", name, len(p.start), len(want))
@@ -69,7 +76,10 @@ func TestOldReleaseIsUpgradedOnceItIsStopped(t *testing.T) {
 		"var/lib/orchd/node.json": `{"cluster_id": "ours", "node_id": "n1"}`,
 		"usr/bin/dpkg-query":      "#!/bin/sh\necho installed " + oldVersion,
 		"usr/bin/orchctl": `#!/bin/sh
-grep -qsx orchd $ROOT/started && echo '{"cluster_id": "ours", "nodes": [{"id": "n1", "version": "2"}]}'`,
+grep -qsx orchd $ROOT/started && echo '{"cluster_id": "ours", "leader": "n1",
+	"nodes": [{"id": "n1", "version": "2"}], "services": [{"name": "crashing", "desired": 1}]}'
+case "$*" in *--check) exit 1 ;; esac
+grep -qsx orchd $ROOT/started`,
 		"process/exe":   "#!/bin/sh\necho " + oldVersion,
 		"orchd-pid":     "..$ROOT/process", // /proc/PID/exe is then the script above
 		"orchd-state":   "active",
@@ -85,10 +95,34 @@ grep -qsx orchd $ROOT/started && echo '{"cluster_id": "ours", "nodes": [{"id": "
 	s.write(files{"orchd-pid": "0", "orchd-state": "inactive"})
 	r, err := s.check()
 	s.must(err)
-	s.must(r.upgradeStopped(t.Context(), membersToStart(r.machines)))
+	s.must(r.upgradeStopped(t.Context(), membersToStart(r.machines, r.release.version)))
 
 	installed, started := s.read("installed"), s.read("started")
 	if installed != "orch" || started != "orchd.socket\norchd" {
 		t.Errorf("installed %q and started %q, want orch, and the socket before orchd", installed, started)
+	}
+}
+
+func TestPlanRefusesAnOldPeerThatWasNotNamed(t *testing.T) {
+	for level, want := range map[int]string{21: "node far runs orchd old, and a rolling upgrade needs", 22: "", 0: ""} {
+		m := newMember(t, 1, "1.0.0", "1.0.0")
+		m.status.Nodes = append(m.status.Nodes, api.NodeInfo{ID: "far", Version: "old", Level: level})
+		makePlan([]*machine{m}, testRelease, Config{})
+
+		problems := strings.Join(m.problems, "\n")
+		if (problems == "") != (want == "") || !strings.Contains(problems, want) {
+			t.Errorf("level %d: problems = %q, want %q", level, problems, want)
+		}
+	}
+}
+
+func TestPackagesOfAnOldReleaseAreRefused(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "orch_"+oldVersion+"_amd64.deb"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	if _, err := findRelease(dir); err == nil || !strings.Contains(err.Error(), oldVersion+" is older than 1.0.0") {
+		t.Errorf("error = %v, want a refusal that names the version", err)
 	}
 }

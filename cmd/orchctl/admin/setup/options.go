@@ -21,13 +21,6 @@ func (r *runner) serveAllAddresses(ctx context.Context, m *machine) error {
 	if strings.Contains(m.options, listenAllFlag) {
 		return nil
 	}
-	help, err := m.run(ctx, nil, "/usr/bin/orchd --help")
-	if err != nil {
-		return fmt.Errorf("%s: orchd --help: %w", m.target, err)
-	}
-	if !strings.Contains(string(help), listenAllFlag) { // an older release
-		return nil
-	}
 	if reason := m.listenAllConflict(r.cfg.nodeAddr(m.target)); reason != "" {
 		r.progress(m, "not adding "+listenAllFlag+", because "+reason)
 		return nil

@@ -15,7 +15,6 @@ func TestNewNodeServesAllAddresses(t *testing.T) {
 		"own flags":       {files{path: " ORCHD_OPTS='--profile cloud'\r\n"}, "", "--profile cloud --listen-all"},
 		"private network": {nil, "192.168.0.1", private + " --listen-all"},
 		"interrupted":     {files{path: `ORCHD_OPTS="` + private + `"`}, "192.168.0.1", private + " --listen-all"},
-		"older package":   {files{"old-release": ""}, "", "--profile cloud"},
 		"turned off":      {files: files{path: "ORCHD_OPTS=--listen-all=false --profile lan"}},
 		"own address":     {files: files{path: `ORCHD_OPTS="--addr 192.168.0.1 --profile lan"`}},
 		"two lines":       {files: files{path: "ORCHD_OPTS=\"--profile cloud \\\n--log-level debug\""}},

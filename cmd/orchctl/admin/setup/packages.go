@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 )
 
 // platform is a package format (deb or rpm) and a Go architecture.
@@ -64,6 +65,10 @@ func findRelease(dir string) (release, error) {
 
 	if r.version == "" {
 		return r, fmt.Errorf("--packages %q: found no .deb or .rpm of orch: %s", dir, advice)
+	}
+	if strings.HasPrefix(r.version, "0.") {
+		return r, fmt.Errorf("--packages %q: orch %s is older than 1.0.0, and does not work with this orchctl: %s",
+			dir, r.version, advice)
 	}
 
 	return r, nil

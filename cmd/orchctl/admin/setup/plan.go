@@ -41,7 +41,7 @@ func makePlan(machines []*machine, r release, cfg Config) (p plan) {
 	resumeOrder(machines, r.version)
 	first := machines[0]
 	machines = slices.DeleteFunc(slices.Clone(machines), func(m *machine) bool { return !m.inspected })
-	p.start = membersToStart(machines)
+	p.start = membersToStart(machines, r.version)
 	for _, m := range machines {
 		m.chooseAddress(cfg.nodeAddr(m.target))
 		p.public = p.public || isPublic(m.peerIP())

@@ -95,7 +95,7 @@ func exitCode(err error) int {
 func sshError(err error, stderr *ssh.Output) error {
 	_, own, started := bytes.Cut(stderr.Data, []byte(outputMarker+"\n"))
 	if started {
-		stderr = &ssh.Output{own}
+		stderr = &ssh.Output{Data: own}
 	}
 	switch text := strings.TrimPrefix(stderr.LastLines(), "orchctl: "); {
 	case exitCode(err) == exitSSHFailed && (started || text == ""):
