@@ -124,7 +124,7 @@ func NewAllocator(cfg Config) *Allocator {
 	return a
 }
 
-// SetBatched says whether commands may wait to share a batch with those of other services. Leases are then long.
+// SetBatched sets whether commands may wait to share a batch with those of other services. Leases are then long.
 func (a *Allocator) SetBatched(batched bool) { a.batched.Store(batched) }
 
 // SetRoundSize sets the number of rows that get turns.

@@ -77,9 +77,9 @@ func TestNextCheckpoint(t *testing.T) {
 func TestContinuedCheckpointStaysPartial(t *testing.T) {
 	s := newShop(t)
 	s.FailMigration(s.TakeCheckpoint())
-	fresh := CheckpointPlan{Skipped: []SkippedVolume{{Name: "data"}, {Name: "logs", Required: true}}}
+	fresh := CheckpointPlan{Skipped: []SkippedVolume{{Name: "data"}, {Name: "logs", Required: true, HasBackup: true}}}
 	p := ContinuedCheckpoint(s.View().History("shop"), fresh)
-	if p.Continues != 2 || len(p.Skipped) != 1 || p.Skipped[0] != (SkippedVolume{Name: "logs"}) {
+	if p.Continues != 2 || len(p.Skipped) != 1 || p.Skipped[0] != (SkippedVolume{Name: "logs", HasBackup: true}) {
 		t.Errorf("plan = %+v, want deployment 2 without logs, and no refusal", p)
 	}
 }
