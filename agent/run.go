@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"time"
@@ -14,7 +15,6 @@ import (
 	"orch/agent/images"
 	"orch/agent/network"
 	"orch/agent/network/wireguard"
-	"orch/proxy"
 )
 
 // transferTimeout bounds a leadership transfer, and the closing of the Raft log.
@@ -63,7 +63,7 @@ func (n *Node) run(ctx context.Context, cfg Config) (err error) {
 // checkKeyFiles finds faults that the running orchd tolerates, but that would keep any release from starting.
 func (c Config) checkKeyFiles() error {
 	if c.Requests.TLSCert != "" {
-		if err := proxy.CheckCertFiles(c.Requests.TLSCert, c.Requests.TLSKey); err != nil {
+		if _, err := tls.LoadX509KeyPair(c.Requests.TLSCert, c.Requests.TLSKey); err != nil {
 			return fmt.Errorf("--tls-cert, --tls-key: %w", err)
 		}
 	}

@@ -7,8 +7,6 @@ import (
 	"os"
 	"sync"
 	"time"
-
-	"orch/agent/lib/textfile"
 )
 
 // NewTLSListener wraps l with TLS. It serves the certificates of the proxy that it is passed to,
@@ -82,12 +80,6 @@ func (c *certFiles) get() (*tls.Certificate, error) {
 	return c.pair, nil
 }
 
-// CheckCertFiles returns an error unless the files have a certificate and its key.
-func CheckCertFiles(certFile, keyFile string) error {
-	files := certFiles{certFile: certFile, keyFile: keyFile}
-	return files.reload()
-}
-
 // reload compares the files by content, because a copy or a package may keep their modification times.
 func (c *certFiles) reload() error {
 	var contents [2]string
@@ -96,7 +88,7 @@ func (c *certFiles) reload() error {
 		if err != nil {
 			return err
 		}
-		contents[i] = string(textfile.Decode(content))
+		contents[i] = string(content)
 	}
 	if c.pair != nil && contents == c.contents {
 		return nil

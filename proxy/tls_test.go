@@ -196,21 +196,3 @@ func TestCertificateFilesAreReloaded(t *testing.T) {
 	writeCertFiles(t, dir, 3)
 	awaitSerial(3)
 }
-
-func TestCertificateFilesMayHaveByteOrderMark(t *testing.T) {
-	dir := t.TempDir()
-	writeCertFiles(t, dir, 1)
-	cert, key := filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
-	for _, name := range []string{cert, key} {
-		content, err := os.ReadFile(name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(name, append([]byte("\ufeff"), content...), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := CheckCertFiles(cert, key); err != nil {
-		t.Error(err)
-	}
-}
