@@ -1,0 +1,10 @@
+package process
+
+import (
+	"os"
+	"testing"
+
+	"orch/scripts/testkit/enginetest"
+)
+
+func TestMain(m *testing.M) { os.Exit(enginetest.Main(m, nil)) }
