@@ -59,7 +59,7 @@ func isKubernetesObject(document *yaml.Node) bool {
 func lineFault(line string, parseErr error) string {
 	failedWith := func(text string) bool { return parseErr != nil && strings.Contains(parseErr.Error(), text) }
 	switch {
-	case !utf8.ValidString(line):
+	case !utf8.ValidString(line), strings.ContainsRune(line, 0):
 		return "this line is not valid UTF-8: save the file as UTF-8"
 	case fenceRE.MatchString(line):
 		return "this line is a Markdown code fence: remove it and the matching one"

@@ -244,6 +244,9 @@ func describeEnvFileError(text string, lines []string) (line int, cause string) 
 		return 1 + slices.IndexFunc(lines, func(l string) bool { return strings.Contains(l, part) })
 	}
 
+	if line := lineWith("\x00"); line > 0 {
+		return line, notUTF8Fault
+	}
 	if m := unterminatedRE.FindStringSubmatch(text); m != nil { // the parser names the last line
 		return lineWith(m[1]), "the quote that starts this value is not closed"
 	}

@@ -243,6 +243,8 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 		{".env", "TAG=1\nPASS=\"hunter2\nB=1\n", ".env:2: the quote"},
 		{".env", "TAG=1\nmy pass is hunter2!\n", ".env:2: expected NAME=VALUE"},
 		{"app.env", "# caf\xe9\nA=caf\xe9\n", "app.env:2: " + notUTF8Fault},
+		{"app.env", utf16(unicode.BigEndian, unicode.IgnoreBOM)("A=1\n"), "app.env:1: " + notUTF8Fault},
+		{"compose.yaml", utf16(unicode.BigEndian, unicode.IgnoreBOM)("name: a\n"), "compose.yaml:1: " + notUTF8Fault},
 	} {
 		files := map[string]string{"compose.yaml": clean["compose.yaml"], ".env": clean[".env"], "app.env": clean["app.env"]}
 		files[c.file] = c.text
