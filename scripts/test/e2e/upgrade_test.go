@@ -74,12 +74,12 @@ func (c *cluster) upgradeFromSnapshot(n *testcluster.Node) {
 	c.upgradeNode(n)
 }
 
-// upgradeStopped stops all running nodes, and then starts them with this code. The first replays its log, and the
-// second continues from the state that its old release has encoded.
+// upgradeStopped stops all running nodes, and then starts them with this code. Of two nodes, the first replays its
+// log, and the second continues from the state that its old release has encoded.
 func (c *cluster) upgradeStopped() {
 	c.t.Helper()
 	nodes := c.others()
-	if len(nodes) > 1 {
+	if len(c.Nodes) == 2 { // with more, the snapshot may list the members in another order than they have joined
 		c.writeRaftSnapshot(nodes[1], c.encodedState(nodes[1]))
 	}
 

@@ -125,7 +125,7 @@ rollout: {healthy_within: 5m}
 	if nodes := s.dataOn["acts"]; nodes[0] == nodes[1] {
 		s.t.Fatalf("acts runs on %v, want both nodes", nodes)
 	}
-	s.expectOutput("deleted", "delete", "--yes", "deleted")
+	s.expectOutput("deleted", "delete", "deleted") // the first release has no --yes
 }
 
 // markerFile returns the path of a file in a node's volume directory that holds the node's name.
