@@ -23,13 +23,13 @@
 //  2. listing.go lists the containers, and labels.go groups them by row.
 //  3. reconcile.go compares them with the rows. row_state.go has what is remembered between passes.
 //  4. plan.go decides what each row needs, in a pure function.
-//  5. execute.go runs that action in the background, and reports the result. grace.go stops a container.
+//  5. execute.go runs that action in the background, and reports the result. stop.go stops a container.
 //  6. To start a container, start.go resolves its image and runs the spec that spec.go builds.
-//     volume_gate.go and volume_lease.go hold it back while a volume is frozen or lacks its lease.
+//     volume_freeze_gate.go and volume_lease.go hold it back while a volume is frozen or lacks its lease.
 //
 // Other containers have their own files: tasks.go for before commands, jobs.go for runs of jobs,
 // one_off.go for one-off commands, verify.go for checks of backups, spare.go for containers that are
-// created in advance, and image_pins.go for containers that keep an image from being pruned. freeze.go
+// created in advance, and image_pins.go for containers that keep an image from being pruned. volume_freeze.go
 // pauses the users of a volume for a copy, and shutdown.go stops queue workers when the machine shuts down.
 //
 // engine.go has what the runner needs of a container engine. The engines are in the directory engine.

@@ -1,8 +1,8 @@
 package compose
 
 import (
-	"maps"
-	"regexp"
+	"cmp"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,138 +12,240 @@ import (
 	"orch/fsm/appspec"
 )
 
-// These tables guess the protocol of a port when the file does not specify one. The rule is
-// outlined in docs/reference/compose.md, 'Ports'.
+// serviceNetwork says how one service is reached. The services of a file compete for names and
+// ports, so this is decided for all of them before any is converted.
+type serviceNetwork struct {
+	types.ServiceConfig
+	name      string         // in the cluster
+	extension map[string]any // x-orch
+	running   appspec.Spec   // zero if the service is new
+	earlier   bool           // see keepsEarlierDefaults
 
-// tcpPorts are well-known ports that do not serve HTTP: databases, queues, mail and shells.
-var tcpPorts = map[int]bool{
-	21: true, 22: true, 25: true, 53: true, 110: true, 143: true, 389: true, 465: true, 587: true, 636: true, 993: true, 995: true,
-	1433: true, 1521: true, 1883: true, 2181: true, 3306: true, 4222: true, 5432: true, 5671: true, 5672: true, 6379: true, 7687: true,
-	8883: true,
-	9042: true, 9092: true, 11211: true, 26257: true, 27017: true,
+	references references // what it refers to
+	incoming   []address  // how other services refer to it
+	aliases    []string
+
+	mappings []*portMapping
+	main     *portMapping // nil if it publishes nothing
+	port     int          // the main container port; 0 if unknown
+	protocol string
+	root     bool // it serves all hosts and paths on port 80
 }
 
-// grpcPort is the conventional port of gRPC servers.
-const grpcPort = 50051
+// networkPlan has the services of a file, in its order.
+type networkPlan []*serviceNetwork
 
-// httpPortRanges are the inclusive ranges of conventional HTTP ports.
-var httpPortRanges = [][2]int{{80, 81}, {3000, 3999}, {4000, 4000}, {4200, 4200}, {5000, 5001}, {5173, 5173}, {8000, 8999}}
-
-// usualHTTPPorts are the ports in httpPortRanges that hardly ever serve another protocol. The rest
-// need evidence, because plain TCP is right for any program and HTTP is not.
-var usualHTTPPorts = []int{80, 81, 3000, 3001, 3002, 3003, 3004, 3005, 3030, 3080, 3100, 3333, 3456, 4000, 4200, 5000, 5173,
-	8000, 8001, 8002, 8003, 8008, 8010, 8025, 8055, 8065, 8069, 8080, 8081, 8082, 8083, 8084, 8085, 8086, 8088, 8090, 8096,
-	8111, 8112, 8123, 8181, 8384, 8501, 8686, 8787, 8800, 8888, 8989}
-
-// tcpImages use such ports for other protocols.
-var tcpImages = []string{"logstash", "aerospike", "aerospike-server", "tidb"}
-
-// tlsPorts are the conventional ports of HTTPS.
-var tlsPorts = []int{443, 4443, 8443, 9443}
-
-// debugPorts are those of the debuggers for Java, Node.js, Go, PHP and Ruby, which listen on request.
-var debugPorts = []int{5005, 5858, 9229, 9230, 2345, 40000, 9003, 12345}
-
-// grpcPorts serve gRPC, whose clients often write their addresses with http://.
-var grpcPorts = []int{2379, 2380, 3200, 4317, 6334, 7233, 8502, 9095, 19530, grpcPort}
-
-// plainHTTPSchemes are the URL schemes that the HTTP proxy serves.
-var plainHTTPSchemes = []string{"http", "ws"}
-
-// otherProtocolRE matches the name of a variable that sets a port which is not plain HTTP.
-var otherProtocolRE = regexp.MustCompile(`(?i)(grpc|https|tls|ssl|tcp)_?(port|listen|addr|bind)`)
-
-// tlsSettingRE matches a variable or option that gives a server its private key, or turns on TLS.
-var tlsSettingRE = regexp.MustCompile(`(?i)^[\w.-]*(tls|ssl|https)[\w.-]*key[\w.-]*(=.|$)|^--(key-?file|certfile)\b|^(https|tls|ssl)(_enabled?)?=(true|1|on)$`)
-
-// hasTLSSettings reports whether a service may do its own TLS on its main port.
-func (n *serviceNetwork) hasTLSSettings() bool {
-	settings := strings.Fields(strings.Join(slices.Concat(n.Entrypoint, n.Command), " "))
-	for name, value := range n.Environment {
-		if value != nil && *value != "" {
-			settings = append(settings, name+"="+*value)
-		}
+func (p networkPlan) find(nameInFile string) *serviceNetwork {
+	if i := slices.IndexFunc(p, func(n *serviceNetwork) bool { return n.Name == nameInFile }); i >= 0 {
+		return p[i]
 	}
-	publishesTLS := n.main != nil && n.main.suggestsTLS()
-	configuresTLS := n.port != httpPort && slices.ContainsFunc(settings, tlsSettingRE.MatchString)
-	return publishesTLS || configuresTLS || slices.Contains(n.references.tlsListeners, n.port)
+	return nil
 }
 
-// inferProtocol returns the protocol of a new service's main port: HTTP if the file or the port's
-// number shows that, and otherwise TCP.
-func (n *serviceNetwork) inferProtocol() string {
-	port, published := n.port, n.main != nil
-	var http, other, bare bool
-	for _, a := range slices.Concat(n.incoming, n.references.addressesOf(append(n.hostNames(), "localhost", "127.0.0.1", "0.0.0.0")...)) {
-		switch {
-		case a.port != port:
-		case slices.Contains(plainHTTPSchemes, a.scheme):
-			http = true
-		case a.scheme != "":
-			other = true
-		case slices.Contains(n.incoming, a):
-			bare = true
-		}
-	}
-
-	for name, value := range n.Environment {
-		if value != nil && otherProtocolRE.MatchString(name) && strings.HasSuffix(":"+*value, ":"+strconv.Itoa(port)) {
-			other = true
-		}
-	}
-
-	switch {
-	case other || tcpPorts[port] || slices.Contains(tlsPorts, port) || slices.Contains(grpcPorts, port):
-		return appspec.TCP
-	case slices.Contains(tcpImages, imageBaseName(n.Image)) || n.hasTLSSettings():
-		return appspec.TCP
-	case port != httpPort && n.usesPort80(): // port 80 of an HTTP service's name leads to its main port
-		return appspec.TCP
-	case http && guessProtocol(port) == appspec.HTTP: // MinIO on port 9000 must not compete for port 80
-		return appspec.HTTP
-	case slices.Contains(usualHTTPPorts, port) && (published || port == 80 || !bare):
-		return appspec.HTTP
-	}
-
-	return appspec.TCP
+// extensionOf returns the x-orch of a service. readExtension reports an invalid one.
+func extensionOf(s types.ServiceConfig) map[string]any {
+	extension, _ := s.Extensions["x-orch"].(map[string]any)
+	return extension
 }
 
-// usesPort80 reports whether other services connect to port 80. Beside an address with the main
-// port, a URL without one is usually the name of an upstream in nginx.
-func (n *serviceNetwork) usesPort80() bool {
-	usesMainPort := slices.ContainsFunc(n.incoming, func(a address) bool { return a.port == n.port })
-	return slices.ContainsFunc(n.incoming, func(a address) bool {
-		impliesPort80 := a.port == 0 && a.scheme == "http"
-		return a.port == httpPort || (impliesPort80 && !usesMainPort)
+// declares reports whether x-orch has one of the keys.
+func (n *serviceNetwork) declares(keys ...string) bool {
+	return slices.ContainsFunc(keys, func(key string) bool { _, ok := n.extension[key]; return ok })
+}
+
+func (n *serviceNetwork) routed() bool { return n.declares("hosts", "routes") && !n.declinesRoutes() }
+
+// declinesRoutes reports whether x-orch has routes: [], which keeps a service off the nodes' proxy
+// port. Unlike private, it leaves its other ports published.
+func (n *serviceNetwork) declinesRoutes() bool {
+	routes, isList := n.extension["routes"].([]any)
+	return isList && len(routes) == 0 && !n.declares("hosts")
+}
+
+// at returns the path of one of the service's keys.
+func (n *serviceNetwork) at(keys ...string) []string {
+	return append([]string{"services", n.Name}, keys...)
+}
+
+// planNetworking decides the names and ports of all services.
+func (cr *converter) planNetworking() {
+	for _, s := range cr.project.Services {
+		n := &serviceNetwork{ServiceConfig: s, name: cr.serviceName(s.Name), extension: extensionOf(s),
+			earlier: cr.keepsEarlierDefaults(s.Name), references: cr.readReferences(s)}
+		n.running, _ = cr.runningSpec(s.Name)
+		cr.network = append(cr.network, n)
+	}
+
+	slices.SortFunc(cr.network, func(a, b *serviceNetwork) int {
+		return cmp.Or(cmp.Compare(cr.lines.lineOf(a.at()...), cr.lines.lineOf(b.at()...)), cmp.Compare(a.Name, b.Name))
 	})
-}
 
-// guessProtocol returns the protocol that the number of a container port suggests.
-func guessProtocol(port int) string {
-	switch {
-	case tcpPorts[port]:
-		return appspec.TCP
-	case port == grpcPort:
-		return appspec.HTTP2
-	}
-	for _, r := range httpPortRanges {
-		if r[0] <= port && port <= r[1] {
-			return appspec.HTTP
+	cr.planNames()
+	cr.checkNetworks()
+
+	for _, n := range cr.network {
+		for _, other := range cr.network {
+			if other != n {
+				n.incoming = append(n.incoming, other.references.addressesOf(n.hostNames()...)...)
+			}
+		}
+
+		cr.noteUDP(n)
+		cr.readMappings(n)
+		cr.chooseMainPort(n)
+		if cr.input.Preview {
+			cr.adaptToPreview(n)
 		}
 	}
-	return appspec.TCP
+
+	cr.assignPublicPorts()
+	for _, n := range cr.network {
+		cr.notePlainTCP(n)
+	}
 }
 
-var listenSettingRE = regexp.MustCompile(`(?i)port|listen|bind|flags|args`)
+// refuseIfNew reports a setting that the cluster cannot honor. Earlier releases ignored it, so for
+// a service with their defaults it is only a note.
+func (cr *converter) refuseIfNew(n *serviceNetwork, text string, at ...string) {
+	if n.earlier {
+		cr.addNote("ignored: "+text, at...)
+		return
+	}
+	cr.addError(text, at...)
+}
 
-// runsWellKnownServer reports whether a service is a well-known image that listens on this
-// port, and nothing changes that.
-func (n *serviceNetwork) runsWellKnownServer(port int) bool {
-	configured := len(n.Command)+len(n.Entrypoint)+len(n.Configs) > 0 || n.Build != nil ||
-		slices.ContainsFunc(n.Volumes, func(v types.ServiceVolumeConfig) bool {
-			return v.Type == types.VolumeTypeBind && (strings.Contains(v.Target, "/etc") || strings.Contains(v.Target, "conf"))
-		}) ||
-		slices.ContainsFunc(slices.Collect(maps.Keys(n.Environment)), listenSettingRE.MatchString)
-	rebuiltWebServer := port == httpPort && strings.Contains(n.Image, "/") // these often listen on 8080
-	return port != 0 && port == wellKnownPort(n.Image) && !configured && !rebuiltWebServer
+// convertNetworking writes to the draft how a service is reached, and returns a short description.
+func (cr *converter) convertNetworking(s types.ServiceConfig, d specDraft) string {
+	n, line := cr.network.find(s.Name), cr.lines.lineOf("services", s.Name, "ports")
+	if n.port != 0 {
+		d.set(line, n.port, "container_port")
+	}
+	if n.protocol != appspec.HTTP {
+		d.set(line, n.protocol, "protocol")
+	}
+
+	checkType := appspec.HealthNone
+	if n.surelyListens() {
+		checkType = appspec.HealthTCP
+	}
+	d.set(line, checkType, "health", "type")
+
+	publicPort, ports := cr.splitPublicPorts(n)
+	if len(ports) > 0 {
+		d.set(line, ports, "ports")
+	}
+
+	switch {
+	case publicPort != 0:
+		d.set(line, publicPort, "public_port")
+		ports = slices.Insert(ports, 0, appspec.PublishedPort{Public: publicPort})
+	case !n.root && !n.routed() && !n.declares("public_port"):
+		d.set(line, true, "private")
+	}
+
+	return n.describe(ports)
+}
+
+// splitPublicPorts returns the values of public_port and ports. The main port of a TCP service goes
+// into the former where it can, which every state level supports.
+func (cr *converter) splitPublicPorts(n *serviceNetwork) (publicPort int, ports []appspec.PublishedPort) {
+	for _, m := range n.mappings {
+		p := appspec.PublishedPort{Public: m.public, Container: m.target}
+		if m.loopback {
+			p.Address = appspec.LoopbackAddress
+		}
+
+		isMainTCPPort := m == n.main && !m.loopback && n.protocol == appspec.TCP
+		inContainerRange := firstContainerPort <= m.public && m.public <= appspec.MaxPort
+		switch {
+		case m.public == 0:
+		case isMainTCPPort && !inContainerRange && m.target != httpsPort:
+			publicPort = m.public
+		case cr.upgraded():
+			ports = append(ports, p)
+		case n.isOptionalPort(m):
+			cr.addNoteOnce("only one port of each service is served, and none on 127.0.0.1: for the ports that the file names, "+applyAfterUpgrade, m.at...)
+		default:
+			cr.addError(fmt.Sprintf("the cluster can publish port %d only after 'orchctl upgrade --finish'", m.public), m.at...)
+		}
+	}
+
+	return publicPort, ports
+}
+
+// describe returns one line that says how the service is reached.
+func (n *serviceNetwork) describe(ports []appspec.PublishedPort) string {
+	var parts []string
+	var public, loopback []int
+	if port, given := n.extension["public_port"].(int); given {
+		public = append(public, port)
+	}
+
+	for _, p := range ports {
+		if p.Address == "" {
+			public = append(public, p.Public)
+		} else {
+			loopback = append(loopback, p.Public)
+		}
+	}
+
+	switch {
+	case n.routed():
+		parts = append(parts, "HTTP on the hosts and routes in x-orch")
+	case n.root:
+		public = append(public, httpPort)
+	}
+	if len(public) > 0 {
+		parts = append(parts, "on "+formatPorts(public)+" of every node")
+	}
+
+	if len(loopback) > 0 {
+		parts = append(parts, "on "+formatPorts(loopback)+" of every node's 127.0.0.1")
+	}
+	if own, _ := n.extension["ports"].([]any); len(own) > 0 {
+		parts = append(parts, "on the ports in x-orch")
+	}
+	if len(parts) == 0 {
+		parts = append(parts, "private")
+	}
+
+	inside := "reachable by name"
+	if n.name != n.Name {
+		inside += "; its name in the cluster is " + n.name
+	}
+
+	line := strings.Join(append(parts, inside), ", ")
+	if n.mayServeGRPC() {
+		line += fmt.Sprintf("; container port %d is taken for HTTP/1.1: for gRPC, set x-orch: {protocol: http2}", n.port)
+	}
+
+	return line
+}
+
+// mayServeGRPC reports whether a published main port is proxied as HTTP/1.1 although nothing in the file says so.
+// gRPC then fails while the container is healthy. Port 80 is hardly ever used for it.
+func (n *serviceNetwork) mayServeGRPC() bool {
+	isPublished := n.main != nil && (n.main.public != 0 || n.root)
+	return isPublished && n.protocol == appspec.HTTP && !n.declares("protocol") && n.port != httpPort
+}
+
+// formatPorts returns a text such as "ports 80, 7000-7002".
+func formatPorts(ports []int) string {
+	slices.Sort(ports)
+	var ranges []string
+	for i := 0; i < len(ports); i++ {
+		first := ports[i]
+		for i+1 < len(ports) && ports[i+1] <= ports[i]+1 {
+			i++
+		}
+		text := strconv.Itoa(first)
+		if ports[i] != first {
+			text += "-" + strconv.Itoa(ports[i])
+		}
+		ranges = append(ranges, text)
+	}
+	if len(ports) == 1 {
+		return "port " + ranges[0]
+	}
+	return "ports " + strings.Join(ranges, ", ")
 }
