@@ -19,6 +19,9 @@
 // An old process passes on what it receives to the one before it, and stays as long as that one does. It
 // ends its connections at the third handover, and within DrainTimeout if the newest process exits.
 //
+// old_process.go runs in the old process, which knows the other as its Successor. new_process.go runs in the
+// new one, which knows the other as its Predecessor.
+//
 // The two processes may be of different releases, so their messages never change.
 package handover
 

@@ -5,8 +5,8 @@
 //
 //  1. docker.go connects to the engine, and image.go pulls or loads the image.
 //  2. volumes.go prepares its volumes, and volume_seed.go fills a new one from the image.
-//  3. run.go creates and starts the container. errors.go classifies a failure.
+//  3. create.go creates the container, and run.go starts it. errors.go classifies a failure.
 //  4. inspect.go and events.go report its state, usage.go its CPU and memory, and logs.go its output.
 //     exec.go runs commands in it.
-//  5. stop.go stops it, and run.go removes it. remove.go lets a caller save its log first.
+//  5. stop.go stops it, and remove.go removes it, after a caller has saved its log.
 package docker

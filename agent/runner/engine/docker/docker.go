@@ -1,7 +1,6 @@
 package docker
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -10,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types"
 	"github.com/docker/docker/client"
 
@@ -215,38 +213,4 @@ func (d *Engine) connect(ctx context.Context) error {
 		}
 	}
 	return err
-}
-
-// Image resolves an image name on this engine. The result is zero if the image does not exist.
-func (d *Engine) Image(ctx context.Context, image string) (engine.Image, error) {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-
-	if err := d.connect(ctx); err != nil {
-		return engine.Image{}, err
-	}
-
-	found, err := d.api().ImageInspect(ctx, image)
-	if errdefs.IsNotFound(err) {
-		return engine.Image{}, nil
-	}
-	if err != nil {
-		return engine.Image{}, fmt.Errorf("inspect image %s: %w", image, classify(err))
-	}
-
-	i := engine.Image{
-		ID: found.ID, Fingerprint: fingerprint(found), Digest: d.digestOf(image, found.RepoDigests),
-		Layers: found.RootFS.Layers, Platform: platform(found.Os, found.Architecture, found.Variant), Size: found.Size,
-	}
-	if d.UsesContainerdStore() {
-		i.Size = cmp.Or(d.unpackedSize(ctx, i.ID), i.Size)
-	}
-
-	return i, nil
-}
-
-// HasImage reports whether the engine can run image without pulling it.
-func (d *Engine) HasImage(ctx context.Context, image string) (bool, error) {
-	i, err := d.Image(ctx, image)
-	return i.ID != "", err
 }

@@ -1,6 +1,7 @@
 package docker
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,6 +15,8 @@ import (
 	"github.com/docker/docker/api/types/image"
 	"github.com/docker/docker/api/types/registry"
 	"golang.org/x/sync/errgroup"
+
+	"orch/agent/runner/engine"
 )
 
 // Resolve returns the multi-platform digest of an image name. It queries the registry through the
@@ -293,4 +296,38 @@ func (d *Engine) CountBaseLayers(ctx context.Context, layers []string) (int, err
 
 	err = g.Wait()
 	return slices.Max(append(shared, 0)), err
+}
+
+// Image resolves an image name on this engine. The result is zero if the image does not exist.
+func (d *Engine) Image(ctx context.Context, image string) (engine.Image, error) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+
+	if err := d.connect(ctx); err != nil {
+		return engine.Image{}, err
+	}
+
+	found, err := d.api().ImageInspect(ctx, image)
+	if errdefs.IsNotFound(err) {
+		return engine.Image{}, nil
+	}
+	if err != nil {
+		return engine.Image{}, fmt.Errorf("inspect image %s: %w", image, classify(err))
+	}
+
+	i := engine.Image{
+		ID: found.ID, Fingerprint: fingerprint(found), Digest: d.digestOf(image, found.RepoDigests),
+		Layers: found.RootFS.Layers, Platform: platform(found.Os, found.Architecture, found.Variant), Size: found.Size,
+	}
+	if d.UsesContainerdStore() {
+		i.Size = cmp.Or(d.unpackedSize(ctx, i.ID), i.Size)
+	}
+
+	return i, nil
+}
+
+// HasImage reports whether the engine can run image without pulling it.
+func (d *Engine) HasImage(ctx context.Context, image string) (bool, error) {
+	i, err := d.Image(ctx, image)
+	return i.ID != "", err
 }

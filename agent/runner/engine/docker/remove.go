@@ -2,7 +2,10 @@ package docker
 
 import (
 	"context"
+	"fmt"
+	"time"
 
+	"github.com/containerd/errdefs"
 	"github.com/docker/docker/api/types/container"
 
 	"orch/agent/runner/engine"
@@ -30,4 +33,73 @@ func (d *Engine) announceRemoval(ctx context.Context, id string) {
 		_ = d.killAndWait(killCtx, c.ID)
 	}
 	d.beforeRemoval(ctx, c)
+}
+
+// Kill kills and removes a container, even if it is paused. It succeeds if the container does not
+// exist. Anonymous volumes are adopted first: see AdoptVolumes.
+func (d *Engine) Kill(ctx context.Context, id string) error {
+	adopted, err := d.adoptVolumes(ctx, id)
+	if err != nil {
+		return err
+	}
+	d.announceRemoval(ctx, id)
+	volumes := removeVolumes
+	if len(adopted) > 0 {
+		volumes = keepVolumes
+	}
+	if err := d.remove(ctx, id, volumes); err != nil {
+		return err
+	}
+	d.releaseAdopted(ctx, adopted)
+	return nil
+}
+
+// volumeRemoval is what happens to the anonymous volumes of a container that is removed.
+type volumeRemoval int
+
+const (
+	keepVolumes volumeRemoval = iota
+	removeVolumes
+)
+
+func (d *Engine) remove(ctx context.Context, id string, volumes volumeRemoval) error {
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	if err := d.connect(ctx); err != nil {
+		return err
+	}
+	d.spares.forget(id)
+	options := container.RemoveOptions{Force: true, RemoveVolumes: volumes == removeVolumes}
+	err := d.api().ContainerRemove(ctx, id, options)
+	switch {
+	case err == nil || errdefs.IsNotFound(err):
+		d.addresses.entries.Clear() // it may have the container's labels
+		return nil
+	case errdefs.IsConflict(err): // another removal is in progress
+		return d.waitForRemoval(ctx, id)
+	}
+	return fmt.Errorf("kill %.12s: %w", id, classify(err))
+}
+
+// removalPollInterval is the time between checks of a removal, which takes about 0.1 s.
+const removalPollInterval = 20 * time.Millisecond
+
+// waitForRemoval waits for a removal that another caller started.
+func (d *Engine) waitForRemoval(ctx context.Context, id string) error {
+	tick := time.NewTicker(removalPollInterval)
+	defer tick.Stop()
+	for {
+		_, err := d.inspectOrList(ctx, id)
+		switch {
+		case errdefs.IsNotFound(err):
+			return nil
+		case err != nil:
+			return fmt.Errorf("wait for the removal of %.12s: %w", id, classify(err))
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("wait for the removal of %.12s: %w", id, context.Cause(ctx))
+		case <-tick.C:
+		}
+	}
 }
