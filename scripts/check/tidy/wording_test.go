@@ -34,6 +34,7 @@ var retiredWords = map[string]string{
 
 // releasedSpellings are formats that contain a retired word and cannot change.
 var releasedSpellings = []string{
+	"for `orchd anew`",       // the changelog names a removed command
 	`"unborne"`, "`unborne`", // an error code
 	"last-words",                     // a route and a directory
 	"can not run on",                 // fsm.ReasonCannotRun
