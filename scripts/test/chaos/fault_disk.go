@@ -36,7 +36,7 @@ dd if=/dev/zero of=raft.db bs=$((page / 2)) seek=$((root * 2)) count=1 conv=notr
 		`printf '\1' | dd bs=1 seek=200 conv=notrunc status=none of=`+newestSnapshot).withFixture(testBuild)
 
 	diskWiped = losesMachine(Fault{Name: "the disk is wiped", inject: shellAction(wipeCommand),
-		revert: onOtherMachine(retryCommand("orchctl remove $NODE")).then(shellAction("systemctl start orchd"))})
+		revert: onOtherMachine(retryCommand("orchctl remove $NODE") + "; " + abandonActs).then(shellAction("systemctl start orchd"))})
 	diskCopied     = losesMachine(shellFault("the data directory is copied", "systemctl stop orchd; tar -C /var/lib/orchd -cf /var/tmp/old.tar raft.db snapshots view.snap", "systemctl start orchd"))
 	diskRolledBack = losesMachine(shellFault("the copy is restored", "systemctl stop orchd; cd /var/lib/orchd; rm -r snapshots; tar -xf /var/tmp/old.tar; rm /var/tmp/old.tar", "systemctl start orchd"))
 )
@@ -45,6 +45,9 @@ const (
 	newestSnapshot = "$(ls -t snapshots/*[0-9]/state.bin | head -n 1)"
 	wipeCommand    = "systemctl stop orchd; docker ps -aq | xargs -r docker rm -f; " +
 		"find /var/lib/orchd -mindepth 1 ! -path /var/lib/orchd/volumes -delete" // that may be a mount point
+
+	// The lab's acts has no backup. If its volume was on the wiped disk, it waits until the operator gives that up.
+	abandonActs = `if orchctl volume ls | grep -q "^acts .* $NODE "; then orchctl volume move acts $SELF --abandon-data --yes; fi`
 )
 
 // corruptionFault runs a command in the data directory. orchd must then refuse to start, and name
