@@ -173,8 +173,8 @@ func readSSHFiles(request *api.BackupInitRequest, stdin io.Reader, keyFile, host
 	if err := errors.Join(keyErr, hostsErr); err != nil {
 		return err
 	}
-	clean := func(file []byte) string { // ssh does not accept CRLF
-		return strings.ReplaceAll(string(textfile.Decode(file)), "\r", "")
+	clean := func(file []byte) string { // ssh accepts neither CRLF nor the marks of files that were joined
+		return strings.NewReplacer("\r", "", "\ufeff", "").Replace(string(textfile.Decode(file)))
 	}
 	request.SSHKey, request.KnownHosts = strings.TrimSpace(clean(key)), clean(hosts)
 	if _, err := ssh.ParseRawPrivateKey([]byte(request.SSHKey)); err != nil {
