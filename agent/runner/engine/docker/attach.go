@@ -33,12 +33,12 @@ func execOptions(s *engine.Session) container.ExecOptions {
 
 // startExec starts a command and copies its input and output until it closes its output or ctx is
 // done.
-func startExec(s *engine.Session, ctx context.Context, cli *client.Client, id string) error {
+func startExec(ctx context.Context, s *engine.Session, cli *client.Client, id string) error {
 	r, err := cli.ContainerExecAttach(ctx, id, container.ExecAttachOptions{Tty: s.Terminal, ConsoleSize: execOptions(s).ConsoleSize})
 	if err != nil {
 		return err
 	}
-	return copyStreams(s, ctx, r, func(ctx context.Context, size container.ResizeOptions) error {
+	return copyStreams(ctx, s, r, func(ctx context.Context, size container.ResizeOptions) error {
 		return cli.ContainerExecResize(ctx, id, size)
 	})
 }
@@ -46,7 +46,7 @@ func startExec(s *engine.Session, ctx context.Context, cli *client.Client, id st
 // copyStreams copies input and output until the other side closes its output, a stream fails or ctx
 // is done. The connection is closed only when ctx is done. The command would see that as the end of
 // its input, so the caller kills it first.
-func copyStreams(s *engine.Session, ctx context.Context, r types.HijackedResponse,
+func copyStreams(ctx context.Context, s *engine.Session, r types.HijackedResponse,
 	resize func(context.Context, container.ResizeOptions) error) (err error) {
 	context.AfterFunc(ctx, r.Close)
 	var resizing sync.WaitGroup

@@ -56,7 +56,7 @@ func (d *Engine) runExec(ctx context.Context, id string, s engine.Session) (code
 	defer detach()
 
 	streamDone := make(chan error, 1) // buffered, so that a hung engine blocks only the goroutine
-	go func() { streamDone <- startExec(&s, attachCtx, cli, created.ID) }()
+	go func() { streamDone <- startExec(attachCtx, &s, cli, created.ID) }()
 
 	select {
 	case err = <-streamDone:

@@ -68,7 +68,7 @@ func (d *Engine) runOnce(ctx context.Context, s engine.Spec) (code int, err erro
 
 	copied := make(chan error, 1)
 	copying.Go(func() {
-		copied <- copyStreams(s.Attach, attachCtx, r, func(ctx context.Context, size container.ResizeOptions) error {
+		copied <- copyStreams(attachCtx, s.Attach, r, func(ctx context.Context, size container.ResizeOptions) error {
 			return cli.ContainerResize(ctx, id, size)
 		})
 	})
