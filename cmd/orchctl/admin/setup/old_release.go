@@ -54,10 +54,13 @@ func (m *machine) isStoppedMember() bool {
 // installed that already, and started some of the others.
 func membersToStart(machines []*machine, version string) []*machine {
 	someRun := slices.ContainsFunc(machines, func(m *machine) bool { return m.isMember() && !m.isStoppedMember() })
+	hasOldLevel := slices.ContainsFunc(machines, func(m *machine) bool {
+		return m.status != nil && m.isMember() && m.status.Upgrade.Level < cli.OldestNodeLevel
+	})
 
 	var stopped []*machine
 	for _, m := range machines {
-		isUpgrading := !someRun || isOldRelease(m.installed) || m.installed == version
+		isUpgrading := !someRun || isOldRelease(m.installed) || (hasOldLevel && m.installed == version)
 		if m.isStoppedMember() && isUpgrading {
 			stopped = append(stopped, m)
 		}

@@ -35,6 +35,12 @@ func TestPlanRefusesARunningOldRelease(t *testing.T) {
 }
 
 func TestPlanStartsStoppedMembers(t *testing.T) {
+	atLevel := func(level int) *machine {
+		m := newMember(t, 1, "2.0.0", "2.0.0")
+		m.status.Upgrade.Level = level
+		return m
+	}
+
 	for name, c := range map[string]struct {
 		machines []*machine
 		firstNew int // the index of the first machine to start
@@ -44,7 +50,10 @@ func TestPlanStartsStoppedMembers(t *testing.T) {
 		"interrupted":   {[]*machine{newStoppedMember(t, 1, "2"), newStoppedMember(t, 2, "1.0.0")}, 0, ""},
 		"a late member": {[]*machine{newMember(t, 1, "2", "2"), newStoppedMember(t, 2, oldVersion)}, 1, ""},
 		"interrupted while starting": {
-			[]*machine{newMember(t, 1, "2.0.0", "2.0.0"), newStoppedMember(t, 2, "2.0.0")}, 1, "",
+			[]*machine{atLevel(21), newStoppedMember(t, 2, "2.0.0")}, 1, "",
+		},
+		"stopped on purpose": {
+			[]*machine{atLevel(22), newStoppedMember(t, 2, "2.0.0")}, 2, "orchd does not respond",
 		},
 		"not for an upgrade": {
 			[]*machine{newMember(t, 1, "2", "2"), newStoppedMember(t, 2, "1.0.0")}, 2, "orchd does not respond",
