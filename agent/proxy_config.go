@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"orch/agent/host/handover"
+	"orch/agent/lib/textfile"
 	"orch/fsm/appspec"
 	"orch/proxy"
 )
@@ -223,7 +224,7 @@ func (c *ProxyConfig) listen(httpAddr string, open func(addr string) (net.Listen
 		return nil, fmt.Errorf("--tls-addr: %w; stop what uses it, or choose another address", err)
 	}
 
-	secure, err := proxy.NewTLSListener(t, c.TLSCert, c.TLSKey)
+	secure, err := proxy.NewTLSListener(t, c.TLSCert, c.TLSKey, textfile.ReadFile)
 	if err != nil {
 		l.Close()
 		t.Close()

@@ -1,8 +1,12 @@
 package agent
 
 import (
+	"crypto/x509"
+	"encoding/pem"
 	"fmt"
+	"net/http/httptest"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -110,5 +114,32 @@ func TestMappedPrefixesMatchIPv4Peers(t *testing.T) {
 	got := fmt.Sprint(mustParsePrefixes([]string{"::ffff:10.0.0.1", "::ffff:10.0.0.0/104", "2001:db8::/32"}))
 	if want := "[10.0.0.1/32 10.0.0.0/8 2001:db8::/32]"; got != want {
 		t.Errorf("prefixes = %s, want %s", got, want)
+	}
+}
+
+func TestTLSFilesMayHaveAByteOrderMark(t *testing.T) {
+	server := httptest.NewTLSServer(nil)
+	server.Close()
+	pair := server.TLS.Certificates[0]
+	key, err := x509.MarshalPKCS8PrivateKey(pair.PrivateKey)
+	if err != nil {
+		t.Fatal(err)
+	}
+	save := func(kind string, der []byte) string {
+		name := filepath.Join(t.TempDir(), "saved.pem")
+		text := "\ufeff" + string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
+		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return name
+	}
+
+	r := ProxyConfig{TLSAddr: "127.0.0.1:0"}
+	r.TLSCert, r.TLSKey = save("CERTIFICATE", pair.Certificate[0]), save("PRIVATE KEY", key)
+	if err := r.checkPorts("127.0.0.1:0", Config{}.listenPublic); err != nil {
+		t.Errorf("listen: %v", err)
+	}
+	if err := checkKeyPair(r.TLSCert, r.TLSKey); err != nil {
+		t.Errorf("check before a reload: %v", err)
 	}
 }

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"orch/agent/cluster/statehash"
 	"orch/agent/host/handover"
 	"orch/agent/images"
+	"orch/agent/lib/textfile"
 	"orch/agent/network"
 	"orch/agent/network/wireguard"
 )
@@ -60,10 +62,21 @@ func (n *Node) run(ctx context.Context, cfg Config) (err error) {
 	return err
 }
 
+func checkKeyPair(certFile, keyFile string) error {
+	cert, certErr := textfile.ReadFile(certFile)
+	key, keyErr := textfile.ReadFile(keyFile)
+	if err := cmp.Or(certErr, keyErr); err != nil {
+		return err
+	}
+
+	_, err := tls.X509KeyPair(cert, key)
+	return err
+}
+
 // checkKeyFiles finds faults that the running orchd tolerates, but that would keep any release from starting.
 func (c Config) checkKeyFiles() error {
 	if c.Requests.TLSCert != "" {
-		if _, err := tls.LoadX509KeyPair(c.Requests.TLSCert, c.Requests.TLSKey); err != nil {
+		if err := checkKeyPair(c.Requests.TLSCert, c.Requests.TLSKey); err != nil {
 			return fmt.Errorf("--tls-cert, --tls-key: %w", err)
 		}
 	}

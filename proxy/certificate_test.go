@@ -29,7 +29,7 @@ func certificateOf(t *testing.T, own bool, serial int64, lifetime time.Duration,
 func TestCertificatePrecedence(t *testing.T) {
 	p := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
 	cert, key := writeCertFilesFor(t, t.TempDir(), 1, time.Hour, "files.example", "both.example", "*.wide.example")
-	files := &certFiles{certFile: cert, keyFile: key}
+	files := &certFiles{certFile: cert, keyFile: key, read: os.ReadFile}
 	serial := func(name string, f *certFiles) int64 {
 		t.Helper()
 		c, err := p.selectCertificate(name, f)
@@ -105,7 +105,7 @@ func TestAddingTLSListenerEnablesRedirects(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		secure, err := NewTLSListener(l, "", "")
+		secure, err := NewTLSListener(l, "", "", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -155,7 +155,7 @@ func TestRedirectModes(t *testing.T) {
 		RedirectOff: {},
 	} {
 		p := New(Config{Node: "n1", Redirects: redirects}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
-		p.tlsEndpoint.Store(&tlsEndpoint{port: 443, files: &certFiles{certFile: cert, keyFile: key}})
+		p.tlsEndpoint.Store(&tlsEndpoint{port: 443, files: &certFiles{certFile: cert, keyFile: key, read: os.ReadFile}})
 		if got := [2]string{p.httpsOrigin(nil, "h", "/"), p.httpsOrigin(store, "acme.example:80", "/")}; got != want {
 			t.Errorf("%s: %q, want %q", redirects, got, want)
 		}
@@ -208,7 +208,7 @@ func TestCertificateWithHighestPriorityIsServed(t *testing.T) {
 
 func TestCertificateFilesThatKeepTheirTimeAreReloaded(t *testing.T) {
 	dir := t.TempDir()
-	files := &certFiles{}
+	files := &certFiles{read: os.ReadFile}
 	for _, name := range []string{"old.test", "new.test"} {
 		files.certFile, files.keyFile = testutil.Certificate(t, dir, name)
 		for _, file := range []string{files.certFile, files.keyFile} {

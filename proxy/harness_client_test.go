@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -89,7 +90,7 @@ func (pp protocolPair) start(t testing.TB, cfg Config, table Table) *optionClien
 	if pp.secure {
 		cert, key := writeCertFiles(t, t.TempDir(), 1)
 		c.url = "https://" + addListener(t, p, "127.0.0.1:0", func(l net.Listener) net.Listener {
-			secure, err := NewTLSListener(l, cert, key)
+			secure, err := NewTLSListener(l, cert, key, os.ReadFile)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/textproto"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -128,7 +129,7 @@ func startTLSWithConfig(t *testing.T, cfg Config, table Table) (p *testProxy, ad
 	if err != nil {
 		t.Fatal(err)
 	}
-	secure, err := NewTLSListener(l, cert, key)
+	secure, err := NewTLSListener(l, cert, key, os.ReadFile)
 	if err != nil {
 		t.Fatal(err)
 	}

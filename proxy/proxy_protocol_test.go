@@ -90,7 +90,7 @@ func startBalancedProxy(t *testing.T, cfg Config) balancedProxy {
 		return l.Addr().String()
 	}
 	cert, key := writeCertFiles(t, t.TempDir(), 1)
-	secure, err := NewTLSListener(listen("127.0.0.1"), cert, key)
+	secure, err := NewTLSListener(listen("127.0.0.1"), cert, key, os.ReadFile)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -129,7 +130,7 @@ func TestShutdownServesAcceptQueue(t *testing.T) {
 			addr := l.Addr().String()
 			if secure {
 				cert, key := writeCertFiles(t, t.TempDir(), 1)
-				if l, err = NewTLSListener(l, cert, key); err != nil {
+				if l, err = NewTLSListener(l, cert, key, os.ReadFile); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -218,7 +219,7 @@ func TestInterruptedIdleConnectionServesPendingRequest(t *testing.T) {
 					defer client.Close()
 					client.SetDeadline(time.Now().Add(testTimeout))
 					if secure {
-						if l, err = NewTLSListener(l, cert, key); err != nil {
+						if l, err = NewTLSListener(l, cert, key, os.ReadFile); err != nil {
 							t.Fatal(err)
 						}
 						client = tls.Client(client, &tls.Config{InsecureSkipVerify: true})
@@ -322,7 +323,7 @@ func TestHTTP2AfterShutdownGetsGoAway(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	secure, err := NewTLSListener(l, cert, key)
+	secure, err := NewTLSListener(l, cert, key, os.ReadFile)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -407,7 +408,7 @@ func TestStalledShutdownCompletesHandshake(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if l, err = NewTLSListener(l, cert, key); err != nil {
+	if l, err = NewTLSListener(l, cert, key, os.ReadFile); err != nil {
 		t.Fatal(err)
 	}
 	const grace = 2 * time.Second

@@ -4,21 +4,20 @@ import (
 	"crypto/tls"
 	"fmt"
 	"net"
-	"os"
 	"sync"
 	"time"
 )
 
 // NewTLSListener wraps l with TLS. It serves the certificates of the proxy that it is passed to,
 // and the one in certFile and keyFile, which may both be empty. The files are loaded now, so that
-// errors surface at startup, and reloaded when they change.
-func NewTLSListener(l net.Listener, certFile, keyFile string) (net.Listener, error) {
+// errors surface at startup, and reloaded when they change. read returns the text of a file.
+func NewTLSListener(l net.Listener, certFile, keyFile string, read func(string) ([]byte, error)) (net.Listener, error) {
 	t := &tlsListener{Listener: l, config: &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"}}}
 	t.config.GetConfigForClient = checkDiverted
 	if certFile == "" && keyFile == "" {
 		return t, nil
 	}
-	t.files = &certFiles{certFile: certFile, keyFile: keyFile}
+	t.files = &certFiles{certFile: certFile, keyFile: keyFile, read: read}
 	// until a proxy takes over the listener
 	t.config.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return t.files.get() }
 	if _, err := t.files.get(); err != nil {
@@ -51,6 +50,7 @@ type tlsConn struct {
 // certFiles is a certificate file and key file, reloaded when either changes.
 type certFiles struct {
 	certFile, keyFile string
+	read              func(name string) ([]byte, error)
 
 	mu        sync.Mutex
 	pair      *tls.Certificate
@@ -84,7 +84,7 @@ func (c *certFiles) get() (*tls.Certificate, error) {
 func (c *certFiles) reload() error {
 	var contents [2]string
 	for i, name := range [2]string{c.certFile, c.keyFile} {
-		content, err := os.ReadFile(name)
+		content, err := c.read(name)
 		if err != nil {
 			return err
 		}

@@ -64,7 +64,7 @@ func startTLS(t *testing.T, dir string, table Table) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	secure, err := NewTLSListener(l, cert, key)
+	secure, err := NewTLSListener(l, cert, key, os.ReadFile)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -94,7 +94,7 @@ func (h *Listener) Run(ctx context.Context, open func(addr string) (net.Listener
 }
 
 func (h *Listener) addToProxy(ctx context.Context, l net.Listener) error {
-	secure, err := proxy.NewTLSListener(l, "", "")
+	secure, err := proxy.NewTLSListener(l, "", "", nil)
 	if err != nil {
 		return errors.Join(err, l.Close())
 	}

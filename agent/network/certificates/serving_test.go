@@ -241,7 +241,7 @@ func TestExpiredCertificateFileIsReportedWhileItIsServed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, err := proxy.NewTLSListener(plain, names[0], names[1])
+	l, err := proxy.NewTLSListener(plain, names[0], names[1], os.ReadFile)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -63,7 +63,7 @@ func runProxy(ctx context.Context, o options) error {
 	if err != nil {
 		return err
 	}
-	if secure, err = proxy.NewTLSListener(secure, o.cert, o.cert); err != nil {
+	if secure, err = proxy.NewTLSListener(secure, o.cert, o.cert, os.ReadFile); err != nil {
 		return err
 	}
 	s := proxy.Service{Name: "bench", Routes: []string{"/"}, Mode: string(turns.Leased), Timeout: 30 * time.Second, MaxBody: 16 << 20}
