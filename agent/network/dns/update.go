@@ -47,12 +47,6 @@ func New(name, server, keyFile string) (*Name, error) {
 	return &Name{name: dns.CanonicalName(name), server: server, keyFile: keyFile}, nil
 }
 
-// CheckKey validates a TSIG key file.
-func CheckKey(file string) error {
-	_, err := readKey(file)
-	return err
-}
-
 // Published returns the name's current addresses according to the authoritative server.
 func (n *Name) Published(ctx context.Context) ([]string, error) {
 	var addrs []string

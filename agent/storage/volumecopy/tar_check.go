@@ -22,7 +22,7 @@ type exportCheck struct {
 	unreadable bool
 }
 
-// Export is like Copier.ExportPaths, or without paths like Copier.Export, and checks what it reads. The
+// Export is like exportPaths, or without paths like Copier.Export, and checks what it reads. The
 // archive is complete despite any damage, with zeros for unreadable blocks. No round may run meanwhile.
 func (c Checked) Export(ctx context.Context, w io.Writer, paths []string) (Damage, error) {
 	list, err := c.openList()

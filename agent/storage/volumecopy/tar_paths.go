@@ -13,13 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ExportPaths is like Export, but writes only some files or directories of dir, each under the last
+// exportPaths is like Copier.Export, but writes only some files or directories of dir, each under the last
 // element of its path. The path "." is dir itself. The error is fs.ErrNotExist if a path is missing or
 // leads through a symbolic link.
-func (c Copier) ExportPaths(ctx context.Context, w io.Writer, dir string, paths []string) error {
-	return exportPaths(ctx, w, dir, paths, nil)
-}
-
 func exportPaths(ctx context.Context, w io.Writer, dir string, paths []string, check *exportCheck) error {
 	root, err := openRoot(dir)
 	if err != nil {
