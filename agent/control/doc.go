@@ -18,9 +18,10 @@
 //     decides what a result means, and health_plan.go proposes that: a change of the rotation, or a restart.
 //  3. container_relaunch.go restarts a container that has failed, or moves it to another node.
 //  4. scale_plan.go decides how many containers each service needs.
-//  5. container_plan.go places, replaces and drains rows to reach that number on the newest build.
+//  5. container_plan.go adds and drains rows to reach that number.
 //     placement.go picks their nodes and ports, and container_drain.go stops a row once it is drained.
-//  6. rollout_plan.go marks a revision as good, or rolls it back.
+//  6. rollout_replace.go replaces rows in a rolling update, and rollout_outcome.go marks its revision as good, or
+//     rolls it back.
 //  7. node_reconciler.go and node_plan.go maintain the node list and the Raft configuration.
 //
 // A file's name begins with its subject, as in package fsm. SUBJECT_plan.go has the plan of that subject;

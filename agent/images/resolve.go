@@ -338,17 +338,3 @@ func (s *Service) resolveDigest(ctx context.Context, v *fsm.State, spec appspec.
 	result.Note = err.Error()
 	return "", nil
 }
-
-// LocalID returns the ID that an image has on this node's engine, or "" if that is unknown.
-func (s *Service) LocalID(ctx context.Context, image string) string {
-	if s.docker == nil {
-		return ""
-	}
-	ctx, cancel := context.WithTimeout(ctx, imageTimeout)
-	defer cancel()
-	local, err := s.docker.Image(ctx, image)
-	if err != nil {
-		s.log.Warn("cannot look up the image ID", "image", image, "reason", err)
-	}
-	return local.ID
-}
