@@ -19,7 +19,7 @@ const (
 	bootTime         = 20_000
 	slowPassInterval = 4000
 	maxViewLag       = 2000
-	orphanDelay      = 10_000 // worker.DefaultStopOrphansAfter
+	orphanDelay      = 10_000 // runner.DefaultStopOrphansAfter
 	aloneAfter       = 5000
 )
 
