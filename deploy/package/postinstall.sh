@@ -37,7 +37,7 @@ replace_orchd() {
 	if [ "$(orchd_property CanReload)" = yes ] && systemctl --quiet is-active orchd.service; then
 		systemctl reload orchd.service 2>/dev/null && return 0
 		case $(orchd_property ExecReload) in
-		*status=69[\ /]*) ;; # the running orchd hangs, or is too old to hand over
+		*status=69[\ /]*) ;; # the running orchd hangs
 		*) return 1 ;;
 		esac
 	fi
