@@ -4,6 +4,9 @@ exec 2>/dev/null
 has() { command -v "$1" >/dev/null; }
 ctl() { orchctl --addr /run/orchd/orchd.sock "$@"; }
 
+# An interrupted run may still be installing. Its orchd would then take the ports while they are tested.
+[ ! -e /var/cache/orch-setup/lock ] || flock /var/cache/orch-setup/lock true
+
 echo "system=$(uname -s)"
 echo "processor=$(uname -m)"
 echo "hostname=$(uname -n)"
