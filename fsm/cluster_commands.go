@@ -200,8 +200,10 @@ func (c RestoreProject) apply(d *draft) (any, error) {
 	p.KeptVolumes = filter(p.KeptVolumes, freeVolume)
 	p.DeletableVolumes = filter(p.DeletableVolumes, freeVolume)
 
-	names := appspec.Separated{filterNames(c.Separated.Services, freeService),
-		filterNames(c.Separated.Volumes, freeVolume)}
+	names := appspec.Separated{
+		Services: filterNames(c.Separated.Services, freeService),
+		Volumes:  filterNames(c.Separated.Volumes, freeVolume),
+	}
 	p.Index, p.Created = d.index, d.index
 	*record = p
 	d.recordSeparated(appspec.Spec{Project: p.Name, Separated: names})

@@ -168,7 +168,7 @@ func samples() map[string]Command {
 
 		"05-put-service-named-user": PutService{Spec: appspec.Spec{Name: "db", Image: "postgres:16", User: "postgres"}},
 		"05-put-service-container-options": PutService{Spec: appspec.Spec{
-			Name: "db", Image: "postgres:16", Hostname: "primary", Init: new(false), ShmSize: "256m", Ulimits: map[string]appspec.Ulimit{"nofile": {1024, 4096}},
+			Name: "db", Image: "postgres:16", Hostname: "primary", Init: new(false), ShmSize: "256m", Ulimits: map[string]appspec.Ulimit{"nofile": {Soft: 1024, Hard: 4096}},
 			DefaultsLevel: 12, Files: []appspec.File{{Target: "/etc/db.conf", Content: "ssl = on", Mode: "0640"}},
 		}},
 

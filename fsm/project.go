@@ -118,7 +118,7 @@ func ValidateProject(name string, s ProjectSettings) error {
 	var errs []error
 	check := func(ok bool, key string, value any, want string) {
 		if !ok {
-			errs = append(errs, fmt.Errorf("%s", appspec.Fault{key, fmt.Sprint(value), want}))
+			errs = append(errs, fmt.Errorf("%s", appspec.Fault{Key: key, Value: fmt.Sprint(value), Want: want}))
 		}
 	}
 

@@ -193,7 +193,8 @@ func (s *State) CheckRedirects(spec appspec.Spec) error {
 			continue
 		}
 		if want := spec.UnreachableRedirect(from); want != "" {
-			faults = append(faults, appspec.Fault{"redirect." + from, "", "no request reaches this redirect: " + want})
+			fault := appspec.Fault{Key: "redirect." + from, Want: "no request reaches this redirect: " + want}
+			faults = append(faults, fault)
 		}
 	}
 	if len(faults) == 0 {

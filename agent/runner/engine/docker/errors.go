@@ -47,7 +47,7 @@ func classifyStart(err error) error {
 	case strings.Contains(text, `docker-init": executable file not found`):
 		return fmt.Errorf("%w: %w", errNoInit, err)
 	case strings.Contains(text, "error setting rlimit"):
-		return engine.SpecError{"ulimits: a limit is higher than this node allows", err}
+		return engine.SpecError{Advice: "ulimits: a limit is higher than this node allows", Err: err}
 	case strings.Contains(text, "no matching entries in"):
 		return explainUserError(err)
 	case strings.Contains(text, "cannot assign requested address"):

@@ -16,5 +16,6 @@ func explainUserError(err error) error {
 	if m == nil {
 		return fmt.Errorf("look up the user in the image: %w", err)
 	}
-	return engine.SpecError{fmt.Sprintf("the image has no %s %s; use a %[1]s that exists in the image, or a numeric ID", m[1], m[2]), err}
+	advice := fmt.Sprintf("the image has no %s %s; use a %[1]s that exists in the image, or a numeric ID", m[1], m[2])
+	return engine.SpecError{Advice: advice, Err: err}
 }
