@@ -7,7 +7,6 @@ import (
 	"maps"
 	"regexp"
 	"slices"
-	"unicode/utf8"
 
 	"github.com/compose-spec/compose-go/v2/dotenv"
 	"go.yaml.in/yaml/v3"
@@ -40,7 +39,7 @@ func (c *documentChecker) readEnvFiles(root *yaml.Node) {
 		}
 
 		content, _, fault := ReadInclude(c.file, n.Value)
-		content = textfile.Decode(content)
+		content = textfile.DecodeLines(content)
 		if fault == "" {
 			fault = c.total.AddEnvFile(content)
 		}
@@ -120,8 +119,8 @@ const (
 // parseEnvFile reads KEY=value lines as Docker Compose does. A value may refer only to variables in
 // the same file, so that the file means the same wherever it is applied.
 func parseEnvFile(content []byte, expansion *Expansion) (values map[string]string, fault string) {
-	if !utf8.Valid(content) {
-		return nil, "the file is not valid UTF-8: save it as UTF-8"
+	if fault := findEncodingFault(content); fault != "" {
+		return nil, fault
 	}
 
 	referenced := map[string]bool{}

@@ -8,7 +8,6 @@ import (
 	"reflect"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
 
@@ -31,8 +30,8 @@ func (c *documentChecker) resolveIncludes(root *yaml.Node) {
 	if page != nil && page.Kind == yaml.ScalarNode && page.ShortTag() == "!!str" && !strings.Contains(page.Value, "<") {
 		b, _, fault := c.readInclude(page.Value)
 		b = textfile.Decode(b)
-		if fault == "" && !utf8.Valid(b) {
-			fault = "the file is not valid UTF-8: save it as UTF-8"
+		if fault == "" {
+			fault = findEncodingFault(b)
 		}
 		if fault != "" {
 			c.rejectValue(page, "page", displayValue(page), "HTML or the path of a file relative to this one; "+fault)

@@ -90,12 +90,15 @@ func TestEnvFiles(t *testing.T) {
 		"blank.env": "MY KEY=hunter2\n",
 		"dollar":    "PASSWORD=hun$ter2\n", "bare": "PASSWORD\n", "default": "A=${TAG:-latest}\n", "utf16": "\xff\xfeA\x00=\x001\x00",
 		"latin1":   "A=caf\xe9\n",
+		"cr":       "A=1\rB=2\r",
+		"cut":      "\xff\xfeA\x00=\x00\n\x00B\x00=\x001",
 		"doubling": "A=hunter2\n" + strings.Repeat("A=$A$A\n", 60),
 	})
 	for typed, want := range map[string]map[string]string{
 		"env_file: app.env": {"A": "1", "B": "two words", "C": "$x", "D": "12", "E": "", "F": "a=b#c", "G": "one\ntwo"},
 		"env_file: [app.env, ./other.env]\nenv: {B: mine}\nsecret_env: {C: mine}": {"A": "9", "B": "mine", "D": "12", "E": "", "F": "a=b#c", "G": "one\ntwo", "H": "8"},
 		"env:\nenv_file:\n- default": {"A": "latest"},
+		"env_file: cr":               {"A": "1", "B": "2"},
 		"env_file: utf16":            {"A": "1"},
 	} {
 		specs, err := Parse(f, []byte("name: web\nimage: x\n"+typed+"\n"))
@@ -105,7 +108,7 @@ func TestEnvFiles(t *testing.T) {
 	}
 	for name, want := range map[string]string{
 		"none.env": "does not exist", "open.env": "unterminated quoted value", "blank.env": "line 1: ", "dollar": "variable ter2 has no value", "bare": "variable PASSWORD has no value",
-		"latin1": "UTF-8", "": "the file name is empty", "doubling": "cannot expand variable A: ",
+		"cut": "line 2 is damaged", "latin1": "UTF-8", "": "the file name is empty", "doubling": "cannot expand variable A: ",
 	} {
 		_, err := Parse(f, []byte("name: web\nimage: x\nenv_file: \""+name+"\"\n"))
 		if err == nil || !strings.Contains(err.Error(), want) || !strings.HasPrefix(err.Error(), f+":3: env_file: ") || strings.Contains(err.Error(), "hunter2") {

@@ -1,11 +1,13 @@
 package specfile
 
 import (
+	"fmt"
 	"regexp"
 	"strings"
-	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
+
+	"orch/agent/lib/textfile"
 )
 
 const noBreakSpaceFault = "this line has a no-break space (U+00A0), as text copied from a web page often has: replace it with a normal space"
@@ -56,11 +58,21 @@ func isKubernetesObject(document *yaml.Node) bool {
 	return MappingValue(document, "apiVersion") != nil && MappingValue(document, "kind") != nil
 }
 
+// findEncodingFault names the first line of an included file that is not text, or returns "".
+func findEncodingFault(content []byte) string {
+	for i, line := range strings.Split(string(content), "\n") {
+		if !textfile.IsText(line) {
+			return fmt.Sprintf("line %d %s", i+1, textfile.NotText)
+		}
+	}
+	return ""
+}
+
 func lineFault(line string, parseErr error) string {
 	failedWith := func(text string) bool { return parseErr != nil && strings.Contains(parseErr.Error(), text) }
 	switch {
-	case !utf8.ValidString(line), strings.ContainsRune(line, 0):
-		return "this line is not valid UTF-8: save the file as UTF-8"
+	case !textfile.IsText(line):
+		return "this line " + textfile.NotText
 	case fenceRE.MatchString(line):
 		return "this line is a Markdown code fence: remove it and the matching one"
 	case misplacedSpaceRE.MatchString(line):

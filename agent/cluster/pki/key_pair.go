@@ -113,7 +113,7 @@ func (f *parsedFiles) addPEMBlock(b *pem.Block) error {
 var (
 	errPKCS7       = errors.New("this is a PKCS #7 file (.p7b): extract its certificates with 'openssl pkcs7 -print_certs -in FILE -out CERT.pem' (add -inform DER if it reports 'no start line')")
 	errPKCS12      = errors.New("this is a PKCS #12 file (.pfx, .p12): extract its certificate and key with 'openssl pkcs12 -in FILE -nodes -out BOTH.pem'")
-	errNoCertOrKey = errors.New("a file contains neither a certificate nor a key: pass CERT.pem and KEY.pem")
+	errNoCertOrKey = errors.New("a file contains neither a certificate nor a key: pass CERT.pem and KEY.pem, in UTF-8")
 )
 
 // addDER adds the contents of a binary file.

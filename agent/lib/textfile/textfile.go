@@ -5,6 +5,7 @@ package textfile
 import (
 	"bytes"
 	"os"
+	"strings"
 	"unicode/utf8"
 
 	"golang.org/x/text/encoding/unicode"
@@ -12,15 +13,27 @@ import (
 )
 
 // Decode returns a spec, a Compose file, an env file or a PEM file without its byte order mark, and converts it to
-// UTF-8 if the mark is that of UTF-16. Invalid text keeps its bytes, so that the caller can report them.
+// UTF-8 if the mark is that of UTF-16. What is invalid stays invalid, so that the caller can report its line.
 func Decode(content []byte) []byte {
 	text, _, _ := transform.Bytes(unicode.BOMOverride(transform.Nop), content) // these decoders do not fail
 	isConverted := !bytes.HasSuffix(content, text)
-	if isConverted && bytes.ContainsRune(text, utf8.RuneError) {
-		return content
+	if isConverted {
+		return bytes.ReplaceAll(text, []byte(string(utf8.RuneError)), []byte{0xff})
 	}
 	return text
 }
+
+// DecodeLines is Decode with LF as the line ending, by which errors count their lines.
+func DecodeLines(content []byte) []byte {
+	text := bytes.ReplaceAll(Decode(content), []byte("\r\n"), []byte("\n"))
+	return bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))
+}
+
+// NotText describes a line that IsText rejects.
+const NotText = "is damaged or in another encoding: save the file as UTF-8, or as UTF-16 with a byte order mark"
+
+// IsText reports whether a decoded line is valid. UTF-16 without a mark has zero bytes.
+func IsText(line string) bool { return utf8.ValidString(line) && !strings.ContainsRune(line, 0) }
 
 // ReadFile reads a file, and decodes it.
 func ReadFile(name string) ([]byte, error) {

@@ -18,8 +18,8 @@ func TestDecode(t *testing.T) {
 		"UTF-16 without a mark": {"A\x00=\x00", "A\x00=\x00"},
 		"Latin-1":               {"caf\xe9", "caf\xe9"},
 		"Latin-1 after a mark":  {"\ufeffcaf\xe9", "caf\xe9"},
-		"a lone surrogate":      {"\xff\xfex\x00\x00\xd8y\x00", "\xff\xfex\x00\x00\xd8y\x00"},
-		"UTF-16 that is cut":    {"\xff\xfex\x00y", "\xff\xfex\x00y"},
+		"a lone surrogate":      {"\xff\xfex\x00\x00\xd8y\x00", "x\xffy"},
+		"UTF-16 that is cut":    {"\xff\xfex\x00y", "x\xff"},
 		"half of a mark":        {"\xff", "\xff"},
 	} {
 		if got := string(Decode([]byte(c.saved))); got != c.want {

@@ -8,12 +8,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/compose-spec/compose-go/v2/dotenv"
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"orch/agent/api/specfile"
+	"orch/agent/lib/textfile"
 )
 
 // resolveEnvironment adds each service's env_file to its environment. The parser would do the same,
@@ -141,10 +141,10 @@ func parseEnvFile(f File, format string, values types.Mapping, lookup dotenv.Loo
 		return nil
 	}
 
-	content := normalizeText(f.Content)
+	content := textfile.DecodeLines(f.Content)
 	lines := strings.Split(string(content), "\n")
 	for i, line := range lines {
-		if !utf8.ValidString(line) && !strings.HasPrefix(strings.TrimSpace(line), "#") {
+		if !textfile.IsText(line) && !strings.HasPrefix(strings.TrimSpace(line), "#") {
 			return specfile.Error{{File: f.Name, Line: i + 1, Text: notUTF8Fault}}
 		}
 	}
@@ -169,7 +169,7 @@ func parseEnvFile(f File, format string, values types.Mapping, lookup dotenv.Loo
 // ParseEnvFile returns the variables of a file in the format of .env. A value can refer to those above it, but
 // not to the caller's environment. A reference to any other needs a default, because it is often a $ in a password.
 func ParseEnvFile(f File) (map[string]string, error) {
-	f.Content = append(slices.Clip(normalizeText(f.Content)), '\n') // else a last line without = is read as a value
+	f.Content = append(slices.Clip(textfile.DecodeLines(f.Content)), '\n') // else a last line without = is read as a value
 	if text := new(specfile.Size).AddEnvFile(f.Content); text != "" {
 		return nil, specfile.Error{{File: f.Name, Text: text}}
 	}
@@ -226,7 +226,7 @@ func parseRawEnvFile(lines []string, values types.Mapping, lookup dotenv.LookupF
 
 const (
 	fenceFault   = "this line is a Markdown code fence: remove it and the matching one"
-	notUTF8Fault = "this line is not valid UTF-8: save the file as UTF-8"
+	notUTF8Fault = "this line " + textfile.NotText
 )
 
 var (

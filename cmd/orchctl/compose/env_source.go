@@ -106,7 +106,7 @@ func readVariables(in Input, dir string) (v variables, faults specfile.Error) {
 			faults = append(faults, specfile.Fault{File: "--env-file", Text: err.Error()})
 			continue
 		}
-		if text := total.AddEnvFile(normalizeText(content)); text != "" {
+		if text := total.AddEnvFile(textfile.DecodeLines(content)); text != "" {
 			faults = append(faults, specfile.Fault{File: file, Text: text})
 			break
 		}

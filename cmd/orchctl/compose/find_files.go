@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"orch/agent/api/specfile"
+	"orch/agent/lib/textfile"
 )
 
 // The names that Compose looks for, in the order of its preference.
@@ -100,7 +101,7 @@ var (
 func (in *Input) IsCompose() (bool, error) {
 	var composeFile, specFile string
 	for _, f := range in.Files {
-		if text := normalizeText(f.Content); IsComposeFile(text) || composeKeyRE.Match(text) {
+		if text := textfile.DecodeLines(f.Content); IsComposeFile(text) || composeKeyRE.Match(text) {
 			composeFile = f.Name
 		} else if specKeyRE.Match(text) {
 			specFile = f.Name

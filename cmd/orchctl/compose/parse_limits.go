@@ -14,6 +14,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"orch/agent/api/specfile"
+	"orch/agent/lib/textfile"
 	"orch/agent/runner/bundles"
 	"orch/fsm"
 )
@@ -87,7 +88,7 @@ func (cr *converter) addWork(line int, size specfile.Size) bool {
 
 // addEnvFileWork is addWork for an env file that is about to be parsed.
 func (cr *converter) addEnvFileWork(f File) bool {
-	if text := cr.work.total.AddEnvFile(normalizeText(f.Content)); text != "" {
+	if text := cr.work.total.AddEnvFile(textfile.DecodeLines(f.Content)); text != "" {
 		cr.exceedLimit(specfile.Fault{File: f.Name, Text: text})
 	}
 	return !cr.work.exceeded

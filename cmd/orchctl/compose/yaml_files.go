@@ -72,7 +72,7 @@ func (cr *converter) readSources() {
 // addSource parses a file and numbers its lines after those of the other files. A file with a
 // fault has no documents.
 func (cr *converter) addSource(f File) *source {
-	s := &source{name: f.Name, content: normalizeText(f.Content)}
+	s := &source{name: f.Name, content: textfile.DecodeLines(f.Content)}
 	s.path, _ = filepath.Abs(f.Name) // load has reported an error
 	s.lines = bytes.Count(s.content, []byte("\n")) + 1
 	if n := len(cr.lines.sources); n > 0 {
@@ -337,12 +337,6 @@ func readTextFile(name string) ([]byte, error) {
 		return nil, fmt.Errorf("file %s is longer than %d bytes", name, specfile.MaxSize)
 	}
 	return os.ReadFile(name)
-}
-
-// normalizeText returns a text file in UTF-8 with LF as line ending, by which faults count their lines.
-func normalizeText(content []byte) []byte {
-	text := bytes.ReplaceAll(textfile.Decode(content), []byte("\r\n"), []byte("\n"))
-	return bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))
 }
 
 func joinPath(dir, name string) string {
