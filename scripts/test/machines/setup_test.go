@@ -161,7 +161,7 @@ func (s setupLab) upgradeOldRelease() {
 	s.run("client", `new=$(dpkg-deb -f /dist/*.deb Version); old=0${new:1}; dpkg-deb -R /dist/*.deb /old-tree
 		perl -0777 -pi -e "s/\Q$new\E/$old/g" /old-tree/DEBIAN/control /old-tree/usr/bin/orchd
 		dpkg-deb -Znone -b /old-tree /old.deb
-		for node in n1 n3 n4; do scp /old.deb $node:/tmp; done; scp /old.deb admin@n2:/tmp
+		for node in n1 admin@n2 n3 n4; do ssh $node 'cat >/tmp/old.deb' </old.deb; done
 		scp /dist/*.deb n1:/tmp/new.deb`)
 	for _, node := range nodes {
 		s.run(node, "dpkg -i /tmp/old.deb")
