@@ -62,6 +62,9 @@ type Impairment struct {
 	Node string `json:"node,omitempty"`
 	// Expected is set on a rollback with data until it is overdue.
 	Expected bool `json:"expected,omitempty"`
+	// OfApplication is set if only a change to an application can end it. It fails 'orchctl status --check', but
+	// holds up neither an upgrade nor a rolling reboot.
+	OfApplication bool `json:"of_application,omitempty"`
 }
 
 // Status returns the state of the cluster.

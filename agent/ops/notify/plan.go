@@ -48,6 +48,8 @@ type Problem struct {
 	// Expected problems follow from something else. They are not reported, but one that was reported
 	// before has not ended either.
 	Expected bool
+	// OfApplication is as in api.Impairment.
+	OfApplication bool
 	// Confirmed problems are known to have lasted long enough, and are reported without a further wait.
 	Confirmed bool
 	// DeployedAt is the start (ms) of the latest deployment that is known to have the problem, or 0. If that

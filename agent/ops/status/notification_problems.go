@@ -66,6 +66,7 @@ func expectReboot(v *fsm.State, problems []notify.Problem) {
 
 func problemOf(i api.Impairment) notify.Problem {
 	p := notify.Problem{Key: i.What, Summary: i.What + ": " + i.Reason, Advice: i.Meaning}
+	p.OfApplication = i.OfApplication
 	if i.Subject != "" {
 		p.Key += ":" + i.Subject
 	}

@@ -63,12 +63,14 @@ func (s *Notifications) queryAllNodes(ctx context.Context, v *fsm.State) map[str
 }
 
 // Problems describes, by key, what a notification could report now, except for what follows from
-// measurements: that does not hold up a reboot.
+// measurements or is an application's own: that does not hold up a reboot.
 func (s *Notifications) Problems(ctx context.Context, v *fsm.State) map[string]string {
 	problems := map[string]string{}
 	nodes := s.queryAllNodes(ctx, v)
 	for _, p := range observeProblems(s.member.Views.View(), nodes, s.member.Clock.Now()).Problems {
-		problems[p.Key] = p.Summary
+		if !p.OfApplication {
+			problems[p.Key] = p.Summary
+		}
 	}
 	return problems
 }

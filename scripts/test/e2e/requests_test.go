@@ -48,10 +48,9 @@ func TestFailedRequestsAreKept(t *testing.T) {
 	awaitJSON(c, "status", "web is failing", func(s api.Status) bool {
 		return len(s.Services) == 1 && s.Services[0].Failing != nil && s.Services[0].Healthy == 1
 	})
-	c.await("the plain check passes", func() error { _, err := c.via.Ctl(c.ctx, "status", "--check"); return err })
 	var exit *exec.ExitError
-	if out, err := c.via.Ctl(c.ctx, "status", "--check", "--requests"); !errors.As(err, &exit) || exit.ExitCode() != 1 {
-		t.Errorf("status --check --requests = %q, %v, want exit code 1", out, err)
+	if out, err := c.via.Ctl(c.ctx, "status", "--check"); !errors.As(err, &exit) || exit.ExitCode() != 1 {
+		t.Errorf("status --check = %q, %v, want exit code 1", out, err)
 	}
 
 	awaitRecords := func() {

@@ -29,7 +29,7 @@ func TestFailingRequests(t *testing.T) {
 
 	s.expectFailure(s.failingRelease(), "the data were not rolled back")
 	s.checkFailingNotice(notices)
-	s.runOn(s.via, "code=0; orchctl status --check --requests || code=$?; test $code = 1")
+	s.runOn(s.via, "code=0; orchctl status --check || code=$?; test $code = 1")
 	s.awaitRequests("--failed", "/orders/:id", http.StatusInternalServerError)
 
 	stopOrders()

@@ -27,7 +27,7 @@ func (a Commands) Status() *cobra.Command {
 		Long: `Show whether the cluster is healthy, then its problems, services, nodes, pending actions and leader.
 
 With --check, print only the problems, one per line. The exit code is 0 if there are none,
-1 if the cluster is impaired, and 2 if no node is reachable. A service whose requests are failing or slow
+1 if the cluster is impaired or a service is failing, and 2 if no node is reachable. A slow service
 is printed too, but gives 1 only with --requests. Notes, such as on memory or a disk, never do.`,
 		Example: "  orchctl status\n  orchctl status --check || echo 'the cluster needs attention'",
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -55,8 +55,10 @@ is printed too, but gives 1 only with --requests. Notes, such as on memory or a 
 			var failure error
 			if len(problems) > 0 {
 				failure = errors.New("the cluster is impaired; run 'orchctl status' for advice")
+			} else if slices.ContainsFunc(s.Services, func(v api.ServiceStatus) bool { return v.Failing != nil }) {
+				failure = errors.New("requests are failing; run 'orchctl status' for advice")
 			} else if requests && len(alerts) > 0 {
-				failure = errors.New("requests are failing or slow; run 'orchctl status' for advice")
+				failure = errors.New("requests are slow; run 'orchctl status' for advice")
 			}
 
 			err = a.Print(s, func(w io.Writer) {
@@ -79,7 +81,7 @@ is printed too, but gives 1 only with --requests. Notes, such as on memory or a 
 	}
 
 	cmd.Flags().BoolVar(&check, "check", false, "Print only the problems, and exit with 0 (healthy), 1 (impaired) or 2 (unreachable)")
-	cmd.Flags().BoolVar(&requests, "requests", false, "With --check, also exit with 1 if a service is failing or slow")
+	cmd.Flags().BoolVar(&requests, "requests", false, "With --check, also exit with 1 if a service is slow")
 	return cmd
 }
 

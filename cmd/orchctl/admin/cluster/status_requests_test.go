@@ -45,12 +45,15 @@ func TestFailingAndSlowServicesAreShown(t *testing.T) {
 			clitest.WantOutput(t, "ls -o json", `"state": "`+string(db.State)+`"`)
 			clitest.WantOutput(t, "status", "The cluster needs attention ("+headline+")", summary, alert.Advice)
 			clitest.WantOutput(t, "describe db", headline+" (1 of 1 ready)", summary, alert.Advice)
-			if out := clitest.MustRun(t, "status", "--check"); !strings.HasSuffix(out, "service "+summary+"\n") {
-				t.Errorf("--check printed %q, want it to end with the alert", out)
+
+			var exit cli.ExitError
+			out, err := clitest.Run(t, "status", "--check")
+			clitest.WantText(t, out, "service "+summary)
+			if fails := errors.As(err, &exit) && exit.Code == cluster.ExitImpaired; fails != (db.Failing != nil) {
+				t.Errorf("--check: %v, want exit code 1 only for a failing service", err)
 			}
 
-			out, err := clitest.Run(t, "status", "--check", "--requests")
-			var exit cli.ExitError
+			out, err = clitest.Run(t, "status", "--check", "--requests")
 			if !errors.As(err, &exit) || exit.Code != cluster.ExitImpaired || strings.Contains(out, "healthy") {
 				t.Errorf("--check --requests: %v, want exit code 1 and nothing healthy in\n%s", err, out)
 			}

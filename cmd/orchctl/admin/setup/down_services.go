@@ -27,10 +27,11 @@ func (r *runner) noteDownServices() {
 	}
 }
 
-// isBeyondNode reports whether an impairment is that of another node, of the network or of a certificate. It does not
-// hold up the work on a node, because the run may be what repairs it, or what first reports it.
+// isBeyondNode reports whether an impairment is that of another node, of the network, of a certificate or of an
+// application. It does not hold up the work on a node, because the run may be what repairs or first reports it.
 func isBeyondNode(i api.Impairment, node string) bool {
-	return i.What == api.NetworkImpairment || i.What == "https" || (i.Node != "" && i.Node != node)
+	isOfOtherNode := i.Node != "" && i.Node != node
+	return i.What == api.NetworkImpairment || i.What == "https" || i.OfApplication || isOfOtherNode
 }
 
 // warnOfImpairments names the impairments that the run has not waited for.
@@ -40,10 +41,16 @@ func (r *runner) warnOfImpairments(m *machine) {
 			r.progress(m, "warning: "+ssh.Printable(i.Reason)+"; continuing")
 		}
 	}
+	for _, s := range m.status.Services {
+		if s.Failing != nil {
+			r.progress(m, "warning: service "+ssh.Printable(s.Name+" is failing: "+s.Failing.Reason)+"; continuing")
+		}
+	}
 }
 
 // onlyServicesDown reports whether all that 'orchctl status --check' would report is about the services
-// in down, or beyond node. The machine's own orchctl cannot decide that, because it may be an older release.
+// in down, about failing requests, or beyond node. The machine's own orchctl cannot decide that, because it
+// may be an older release.
 func onlyServicesDown(s api.Status, down []string, node string) bool {
 	for _, i := range s.Impaired {
 		if isBeyondNode(i, node) {

@@ -28,6 +28,9 @@ func TestOnlyAServiceThatWasDownBeforeDoesNotStopTheRun(t *testing.T) {
 	r := &runner{cfg: Config{Progress: io.Discard}, machines: []*machine{m}}
 	r.noteDownServices()
 
+	failing := status(2)
+	failing.Services[1].Failing = &api.RequestAlert{Reason: "half of its requests failed"}
+
 	down := api.Impairment{What: api.ServiceDownImpairment, Subject: "broken"}
 	for name, c := range map[string]struct {
 		status    *api.Status
@@ -39,6 +42,8 @@ func TestOnlyAServiceThatWasDownBeforeDoesNotStopTheRun(t *testing.T) {
 		"a node is dead too":         {status(2, down, api.Impairment{What: "node", Subject: "n2"}), false},
 		"another lacks a container":  {status(1, down), false},
 		"another went down just now": {status(0, down, api.Impairment{What: api.ServiceDownImpairment, Subject: "web"}), false},
+		"another fails its requests": {failing, true},
+		"an application's own fault": {status(2, api.Impairment{What: "service", Subject: "web", OfApplication: true}), true},
 
 		"its own engine hangs":     {status(2, api.Impairment{What: api.EngineImpairment, Node: m.nodeID()}), false},
 		"another node's disk":      {status(2, api.Impairment{What: "disk", Node: "other"}), true},
