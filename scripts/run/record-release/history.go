@@ -85,7 +85,7 @@ func (h history) apply(name, spec string) error {
 	if err != nil {
 		return err
 	}
-	return h.ctl("apply", "--yes", "-f", path)
+	return h.ctl("apply", "--yes", "--wait", "0", "-f", path)
 }
 
 // writeSnapshot recovers the cluster from the loss of a second node. Raft itself would write a snapshot only after

@@ -7,9 +7,9 @@ var (
 	leadershipTransferred  = shellFault("leadership is transferred", "orchctl transfer || true", "")
 	scaledUp               = shellFault("the service is scaled to nine", "orchctl scale "+serviceName+" 9", "")
 	autoscalingResumed     = shellFault("the service returns to autoscaling", "orchctl scale "+serviceName+" auto", "")
-	rolledOut              = shellFault("a new version is rolled out", applyCommand("", `RELEASE: "1"`, `RELEASE: "$EPOCHSECONDS"`), "")
+	rolledOut              = shellFault("a new version is rolled out", applyCommand("--wait 0", `RELEASE: "1"`, `RELEASE: "$EPOCHSECONDS"`), "")
 	initRepeated           = shellFault("orchctl init is run on a cluster member", "! orchctl init", "") // must be rejected
-	serviceRestarted       = shellFault("every container is replaced", "orchctl restart "+serviceName, "")
+	serviceRestarted       = shellFault("every container is replaced", "orchctl restart --wait 0 "+serviceName, "")
 	nodeDrained            = shellFault("the node is drained", "orchctl drain $SELF", "orchctl undrain $SELF")
 	nodeDrainedPermanently = shellFault("the node is drained", "orchctl drain $SELF", "")
 	// The revert does nothing, because machines from deploy/aws rejoin automatically.
@@ -63,5 +63,5 @@ func scaledTo(n string) Fault {
 
 // minReplicas changes scale.min, and nothing that would replace a container.
 func minReplicas(n string) Fault {
-	return shellFault("scale.min is set to "+n, "orchctl get "+serviceName+" -o yaml | sed -E '/ min:/d; s/^( +)max:/\\1min: "+n+"\\n&/' | orchctl apply --yes -f -", "")
+	return shellFault("scale.min is set to "+n, "orchctl get "+serviceName+" -o yaml | sed -E '/ min:/d; s/^( +)max:/\\1min: "+n+"\\n&/' | orchctl apply --yes --wait 0 -f -", "")
 }

@@ -433,7 +433,7 @@ func TestSecretsDoNotLeak(t *testing.T) {
 		search("the arguments of "+n.ID, b)
 	}
 	// The same value is not a change and a different one is. Neither is printed.
-	same, err := n1.Ctl(ctx, "apply", "--yes", "-f", filepath.Join(c.Dir, "acts.yaml"))
+	same, err := n1.Ctl(ctx, "apply", "--yes", "--wait", "0", "-f", filepath.Join(c.Dir, "acts.yaml"))
 	if err != nil || !strings.Contains(same, "othing") {
 		t.Errorf("same value: %v, %s", err, same)
 	}

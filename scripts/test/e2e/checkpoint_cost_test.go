@@ -97,7 +97,7 @@ func (c *cluster) timeRelease(version int, flags ...string) time.Duration {
 	file, err := c.WriteSpec("shop", strings.ReplaceAll(fmt.Sprintf(migratingFile, version), "IMAGE", c.image))
 	c.must(err)
 	start := time.Now()
-	c.ctl(append([]string{"apply", "--yes", "-f", file}, flags...)...)
+	c.ctl(append([]string{"apply", "--yes", "--wait", "0", "-f", file}, flags...)...)
 	took := time.Since(start).Round(time.Millisecond)
 	c.ctl("apply", "--yes", "--wait", "5m", "-f", file)
 	return took

@@ -132,7 +132,7 @@ func deployForRestore(c *cluster, dir string) (imageID string) {
 		write(project+"/compose.yaml", strings.ReplaceAll(restoredFile, "PROJECT", project))
 		write(project+"/seed/notes", "seed of "+project)
 		write(project+"/token", "token of "+project)
-		c.ctl("apply", "--yes", "-f", filepath.Join(dir, project, "compose.yaml"))
+		c.ctl("apply", "--yes", "--wait", "0", "-f", filepath.Join(dir, project, "compose.yaml"))
 		c.addNote(project, "of-"+project)
 	}
 	c.apply(strings.Replace(notesSpec("cache", "volumes: [{name: cache, target: /data}]"), "IMAGE", "IMAGE-app", 1))

@@ -213,19 +213,20 @@ func (c *cluster) awaitSuccess(want string, args ...string) {
 	})
 }
 
-// apply applies a spec from compose.yaml, and returns the printed plan.
+// apply applies a spec from compose.yaml, and returns the printed plan. It does not wait for the rollout.
 func (c *cluster) apply(yaml string) string {
 	c.t.Helper()
 	path, err := c.WriteSpec("compose", strings.ReplaceAll(yaml, "IMAGE", c.image))
 	c.must(err)
-	return c.ctl("apply", "--yes", "-f", path)
+	return c.ctl("apply", "--yes", "--wait", "0", "-f", path)
 }
 
-// applyFile applies a spec from NAME.yaml, in which IMAGE is the image of acts. It has no deadline.
+// applyFile applies a spec from NAME.yaml, in which IMAGE is the image of acts. It has no deadline, and does not
+// wait for the rollout.
 func (c *cluster) applyFile(name, yaml string) {
 	c.t.Helper()
 	path, err := c.WriteSpec(name, yaml)
 	c.must(err)
-	_, err = c.via.Ctl(c.t.Context(), "apply", "--yes", "-f", path)
+	_, err = c.via.Ctl(c.t.Context(), "apply", "--yes", "--wait", "0", "-f", path)
 	c.must(err)
 }

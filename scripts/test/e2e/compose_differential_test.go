@@ -37,7 +37,7 @@ func TestSameAsCompose(t *testing.T) {
 
 			p.restoreFiles()
 			orchctl := []string{filepath.Join(binaries.Dir, "orchctl"), "--addr", c.via.Socket}
-			if out, err := p.run(c.ctx, append(orchctl, "apply", "--yes")...); err != nil {
+			if out, err := p.run(c.ctx, append(orchctl, "apply", "--yes", "--wait", "0")...); err != nil {
 				t.Fatal(err, out)
 			}
 			for _, n := range c.Nodes {
@@ -52,7 +52,7 @@ func TestSameAsCompose(t *testing.T) {
 					t.Fatalf("through %s: %v", n.ID, err)
 				}
 			}
-			plan, err := p.run(c.ctx, append(orchctl, "apply", "--yes")...)
+			plan, err := p.run(c.ctx, append(orchctl, "apply", "--yes", "--wait", "0")...)
 			if err != nil || !strings.Contains(plan, "nothing changes") || strings.Contains(plan, " applied") {
 				t.Errorf("applying the unchanged project again: %v, want no change\n%s", err, plan)
 			}

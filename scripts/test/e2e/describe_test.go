@@ -13,7 +13,7 @@ func TestCrashLoopIsExplained(t *testing.T) {
 	path, err := c.WriteSpec("web", "name: web\nimage: "+c.image+"\nenv: {MODE: quick}\nsecret_env: {PW: hunter2-zq81}\n"+
 		`entrypoint: [/bin/sh, -c, 'printf "\033[2Jcannot reach db with $PW\n"; exit 3']`)
 	c.must(err)
-	c.ctl("apply", "--yes", "-f", path)
+	c.ctl("apply", "--yes", "--wait", "0", "-f", path)
 	c.awaitOutput("last cause: exit code 3", "events", "web", "--since", "1h")
 	c.awaitOutput("| cannot reach db with (secret)", "describe", "web")
 	for command, pattern := range map[string]string{

@@ -52,7 +52,7 @@ func TestGRPCService(t *testing.T) {
 			}
 		})
 	}
-	if _, err := c.Nodes[1].Ctl(ctx, "restart", "echo"); err != nil {
+	if _, err := c.Nodes[1].Ctl(ctx, "restart", "echo", "--wait", "0"); err != nil {
 		t.Fatal(err)
 	}
 	err := testcluster.Poll(stepContext(t, ctx, 60*time.Second), 100*time.Millisecond, func() error {

@@ -167,7 +167,7 @@ func TestReloadCutsNoConnection(t *testing.T) {
 	}
 
 	restarted := time.Now()
-	c.ctl("restart", "stream")
+	c.ctl("restart", "stream", "--wait", "0")
 	if lasted := (<-sessions[0].ended).Sub(restarted); lasted < drain-time.Second {
 		t.Errorf("a WebSocket was closed %s after the restart, want the drain timeout of %s", lasted, drain)
 	}

@@ -87,7 +87,7 @@ func TestHostBasedRouting(t *testing.T) {
 	expectRoutes(c.Nodes, moved...)
 
 	// The rollback restores the old hosts, except the one that another service has taken.
-	if _, err := c.Nodes[0].Ctl(ctx, "rollback", "shop", "--to", "1"); err != nil {
+	if _, err := c.Nodes[0].Ctl(ctx, "rollback", "shop", "--to", "1", "--wait", "0"); err != nil {
 		t.Fatal(err)
 	}
 	moved[3].want = "shop/1"

@@ -141,7 +141,8 @@ func TestInstalledFilesWork(t *testing.T) {
 	if err := os.WriteFile(path, []byte(spec), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	ctl := exec.CommandContext(ctx, filepath.Join(root, "usr/bin/orchctl"), "--addr", n.Socket, "apply", "-f", path)
+	ctl := exec.CommandContext(ctx, filepath.Join(root, "usr/bin/orchctl"), "--addr", n.Socket,
+		"apply", "--wait", "0", "-f", path)
 	ctl.Dir = "/"
 	if out, err := ctl.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

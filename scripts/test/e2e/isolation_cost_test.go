@@ -37,7 +37,7 @@ func TestIsolationCost(t *testing.T) {
 			"health: {path: /, interval: 10s}, scale: {max: 1}}", c.image, i))
 		c.must(err)
 		c.ctl("project", "create", fmt.Sprint("p", i))
-		c.ctl("apply", "-p", fmt.Sprint("p", i), "-f", file)
+		c.ctl("apply", "--wait", "0", "-p", fmt.Sprint("p", i), "-f", file)
 	}
 	_, err := c.via.WaitHealthy(stepContext(t, c.ctx, 5*time.Minute), projects+3)
 	c.must(err)

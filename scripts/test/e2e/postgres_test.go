@@ -201,9 +201,9 @@ for service in db etcd; do orchctl get $service >$service.yaml; orchctl service 
 		return err
 	})
 	// Without etcd, the members create nothing before they are stopped.
-	c.sh(`{ cat db.yaml; echo 'shared_with: [shop]'; } | orchctl apply -f - --yes; orchctl stop db
-orchctl apply -f etcd.yaml --yes; orchctl stop etcd; orchctl project create shop`)
-	c.sh(strings.Replace(applyShops, "--yes", "--yes $([ $project = shop ] || echo --separate)", 1))
+	c.sh(`{ cat db.yaml; echo 'shared_with: [shop]'; } | orchctl apply -f - --yes --wait 0; orchctl stop db
+orchctl apply -f etcd.yaml --yes --wait 0; orchctl stop etcd; orchctl project create shop`)
+	c.sh(strings.Replace(applyShops, "--yes", "--yes --wait 0 $([ $project = shop ] || echo --separate)", 1))
 	c.expectFailure("orchctl postgres recover --from ffffffff", "found no dump")
 	from := c.sh("orchctl volume backups postgres-databases | awk 'NR == 2 { print $1 }'")
 	c.sh(`orchctl postgres recover --from ` + from + ` --image "$(cat image)" >log 2>&1 &

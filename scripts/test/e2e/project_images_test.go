@@ -70,7 +70,7 @@ func TestIsolatedProjectsRunTheirOwnBuilds(t *testing.T) {
 	}
 	run("RELEASE=", "push app:latest -p staging", "app:latest of project staging is on 1 node")
 	run("RELEASE=", "apply -f build.yaml --no-build -p live", "nothing changes")
-	run("RELEASE=", "apply -f run.yaml -p open", "does not have app:latest")
+	run("RELEASE=", "apply -f run.yaml -p open --wait 0", "does not have app:latest")
 	testutil.WaitFor(t, "the node refuses staging's image", func() bool {
 		return strings.Contains(run("RELEASE=", "ps -o json", ""), "belongs to another project")
 	})

@@ -35,7 +35,7 @@ func (c *cluster) applyActs(spec string) string {
 	c.t.Helper()
 	path, err := c.WriteSpec("acts", spec)
 	c.must(err)
-	return c.ctl("apply", "--yes", "-f", path)
+	return c.ctl("apply", "--yes", "--wait", "0", "-f", path)
 }
 
 // curl sends a request, from 127.0.0.1 unless the arguments say otherwise.
@@ -105,10 +105,10 @@ func TestProxyOptionsThroughEveryNode(t *testing.T) {
 		}
 	}
 	c.checkRateLimit(open)
-	if out := c.ctl("rollback", "acts", "--to", "1", "-o", "json"); !strings.Contains(out, "no allow") {
+	if out := c.ctl("rollback", "acts", "--to", "1", "--wait", "0", "-o", "json"); !strings.Contains(out, "no allow") {
 		t.Errorf("a rollback that drops allow gave no warning:\n%s", out)
 	}
-	c.ctl("rollback", "acts", "--to", "2")
+	c.ctl("rollback", "acts", "--to", "2", "--wait", "0")
 	waitForRevision(t, stepContext(t, ctx, 2*time.Minute), first, "acts", 5, "good")
 	after, err := first.PS(ctx)
 	c.must(err)

@@ -83,7 +83,7 @@ func TestRecoveryHasTheRollbackAlthoughAnUploadStalls(t *testing.T) {
 	old.must(os.WriteFile(filepath.Join(dir, "blog", "site", "index.html"), []byte("new"), 0o644))
 	blog := "services: {blog: {image: " + old.image + ", expose: [8000], volumes: ['./site:/site:ro']}}"
 	old.must(os.WriteFile(file, []byte(blog), 0o644))
-	old.ctl("apply", "--yes", "-f", file)
+	old.ctl("apply", "--yes", "--wait", "0", "-f", file)
 	old.ctl("backup", "now", "-p", "blog", "--wait", "0")
 	old.await("the export stalls", func() error {
 		_, err := os.Stat(filepath.Join(dir, "stalled"))

@@ -34,7 +34,7 @@ func TestSecretArgumentsReachOnlyTheContainer(t *testing.T) {
 	apply := func(text string) string {
 		file := filepath.Join(dir, "compose.yaml")
 		c.must(os.WriteFile(file, []byte(strings.ReplaceAll(text, "IMAGE", c.image)), 0o600))
-		return c.ctl("apply", "--yes", "-f", file)
+		return c.ctl("apply", "--yes", "--wait", "0", "-f", file)
 	}
 	shown := apply(secretsProject)
 	waitForRevision(t, stepContext(t, c.ctx, volumeWait), c.via, "db", 1, "good")

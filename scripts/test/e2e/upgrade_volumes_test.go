@@ -47,7 +47,7 @@ func TestUpgradeAdoptsVolumes(t *testing.T) {
 			s.must(err)
 			for _, n := range c.Nodes {
 				s.on(n).expectOutput("scope is ignored", "apply", "--dry-run", "-f", cache)
-				s.on(n).expectOutput("scope is ignored", "apply", "--yes", "-f", s.files["acts"])
+				s.on(n).expectOutput("scope is ignored", "apply", "--yes", "--wait", "0", "-f", s.files["acts"])
 				s.on(n).expectOutput("rollout.max_errors is ignored", "apply", "--dry-run", "-f", s.files["acts"])
 			}
 			s.awaitSuccess("upgrade finished", "upgrade", "--finish")
@@ -67,9 +67,10 @@ func TestUpgradeAdoptsVolumes(t *testing.T) {
 
 			// The plan knows the directory once every node has reported.
 			s.awaitSuccess("the existing directory on "+s.dataOn["deleted"][0], "apply", "--dry-run", "-f", s.files["deleted"])
-			s.expectOutput("service deleted applied", "apply", "--yes", "-f", s.files["deleted"])
+			s.expectOutput("service deleted applied", "apply", "--yes", "--wait", "0", "-f", s.files["deleted"])
 			s.awaitService("deleted", s.dataOn["deleted"][0])
-			s.expectOutput("the data on n1 is kept", "apply", "--yes", "--data-from", "n2", "-f", s.files["acts"])
+			s.expectOutput("the data on n1 is kept",
+				"apply", "--yes", "--wait", "0", "--data-from", "n2", "-f", s.files["acts"])
 			s.awaitService("acts", "n2", "n2")
 			s.checkDataUntouched()
 		})
@@ -114,7 +115,7 @@ rollout: {healthy_within: 5m}
 		s.files[service.name] = path
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.files)) {
-		s.expectOutput("service "+name+" applied", "apply", "--yes", "-f", s.files[name])
+		s.expectOutput("service "+name+" applied", "apply", "--yes", "--wait", "0", "-f", s.files[name])
 	}
 	rows, err := s.via.WaitHealthy(stepContext(s.t, s.ctx, time.Minute), 5)
 	s.must(err)

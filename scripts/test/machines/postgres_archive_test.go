@@ -95,7 +95,7 @@ orchctl logs -t db --grep 'ERROR|FATAL|WARNING|slot' | tail -n 60`)
 func (a *archiveScenario) startArchive(image string) {
 	a.offerBackupRepository()
 	a.runOn(a.by, "orchctl postgres start --image "+image)
-	a.runOn(a.by, "{ orchctl get db; echo 'public_port: 5432'; } | orchctl apply -f - --yes")
+	a.runOn(a.by, "{ orchctl get db; echo 'public_port: 5432'; } | orchctl apply -f - --yes --wait 0")
 	for name, w := range map[string]*rowWriter{"shop": &a.shop, "blog": &a.blog} {
 		a.output(a.by, "orchctl postgres create "+name)
 		a.output(a.by, fmt.Sprintf("orchctl postgres psql --database %s -c %q", name, createNumbered))

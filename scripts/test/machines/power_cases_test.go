@@ -152,7 +152,7 @@ func (c *powerCut) rollbackWithData() {
 func (l *powerLab) startPostgres() {
 	m := l.Machines[0]
 	l.runOn(m, postgresCommand+" start --image "+l.loadPostgresImage(m))
-	l.runOn(m, "{ orchctl get db; echo 'public_port: 5432'; } | orchctl apply -f - --yes")
+	l.runOn(m, "{ orchctl get db; echo 'public_port: 5432'; } | orchctl apply -f - --yes --wait 0")
 	address, err := url.Parse(l.output(m, postgresCommand+" url"))
 	l.must(err)
 	l.database = &databaseClient{url: address}

@@ -97,7 +97,8 @@ func (a action) repair(v api.Overview) error {
 				repairs = append(repairs, func() { a.onService("start", "start $S --wait 0") })
 			case !exists || s.Image == crashingImage && !rolling && !s.Removing: // it had no revision to return to
 				repairs = append(repairs, func() {
-					a.onService("apply", "apply --yes -f - <<END\n"+a.spec(goodImage, a.newVersion(), false)+"END")
+					spec := a.spec(goodImage, a.newVersion(), false)
+					a.onService("apply", "apply --yes --wait 0 -f - <<END\n"+spec+"END")
 				})
 			}
 		}

@@ -78,7 +78,7 @@ func (c *Cluster) Up(ctx context.Context, spec string) error {
 	if err := joining.Wait(); err != nil || spec == "" {
 		return err
 	}
-	_, err := c.Nodes[0].Ctl(ctx, "apply", "--yes", "-f", spec)
+	_, err := c.Nodes[0].Ctl(ctx, "apply", "--yes", "--wait", "0", "-f", spec)
 	return err
 }
 

@@ -45,7 +45,7 @@ func runWriter(ctx context.Context, name string, emit func(any)) error {
 func applyWrite(w *observed.Write) {
 	ctx, cancel := context.WithTimeout(context.Background(), writeTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "orchctl", "apply", "--yes", "-o", "json", "--why", w.Why, "-f", "-")
+	cmd := exec.CommandContext(ctx, "orchctl", "apply", "--yes", "--wait", "0", "-o", "json", "--why", w.Why, "-f", "-")
 	cmd.Stdin = strings.NewReader(observed.LedgerSpec(w.Why))
 	out, err := cmd.Output()
 	var plans []struct {
