@@ -198,7 +198,7 @@ func (d *actsDeployer) apply(ctx context.Context, file []byte, acmeServer string
 		return "", err
 	}
 
-	output, err = d.orchctl(ctx, "apply", "-f", path, "--yes", "--wait", "5m")
+	output, err = d.orchctl(ctx, "apply", "-f", path, "--yes")
 	if err != nil {
 		return output, errors.Join(buildErr, err)
 	}

@@ -50,13 +50,13 @@ func TestRebuildUnderSameTag(t *testing.T) {
 	path := must(c.WriteSpec("acts", strings.Replace(statelessSpec(1, 1), "IMAGE", tag, 1)))
 
 	build("1")
-	must(n.Ctl(ctx, "apply", "--yes", "--wait", "3m", "-f", path))
+	must(n.Ctl(ctx, "apply", "--yes", "-f", path))
 	first := waitForRelease("1", "")
 	build("2")
 	must(n.Engine.Docker(ctx, "kill", first))
 	waitForRelease("1", first)
 
-	must(n.Ctl(ctx, "apply", "--yes", "--wait", "3m", "-f", path))
+	must(n.Ctl(ctx, "apply", "--yes", "-f", path))
 	waitForRelease("2", "")
 	must(n.Ctl(ctx, "rollback", "acts"))
 	waitForRelease("1", "")

@@ -66,7 +66,7 @@ func TestPostgresUpgradeGuide(t *testing.T) {
 
 	write("compose.override.yaml", fmt.Sprintf(upgradeGuideOverride, web))
 	write("compose.yaml", oldFile)
-	sh("orchctl apply --yes --start-empty --wait 5m", "")
+	sh("orchctl apply --yes --start-empty", "")
 	sh(psql+"'create table orders as select generate_series(1, 100) n'", "")
 	write("compose.yaml", strings.Replace(oldFile, repository+":15", repository+":17", 1))
 	sh("orchctl apply --dry-run", warning)
@@ -85,7 +85,7 @@ func TestPostgresUpgradeGuide(t *testing.T) {
 	sh(query, oldMajor+"|5050")
 
 	write("compose.yaml", newFile)
-	sh("orchctl apply --yes --wait 5m", "")
+	sh("orchctl apply --yes", "")
 	sh(cleanUp, "")
 	sh(query, "17|5051")
 }
