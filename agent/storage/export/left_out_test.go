@@ -165,7 +165,7 @@ func TestServiceThatNeedsALeftOutUpdateStartsAfterAnApply(t *testing.T) {
 	old.apply(migration("v2"), fsm.Failed)
 	old.apply(dependent("worker", "v2"), fsm.Rolling)
 	s, p := restore(t, exportOf(old.State))
-	wantText(t, "the next steps", p.nextSteps(nil, ""), "[orchctl apply -f FILE --wait 10m orchctl -p '' start worker]")
+	wantText(t, "the next steps", p.nextSteps(nil, ""), "[orchctl apply -f FILE orchctl -p '' start worker]")
 	if worker, _ := s.Service("worker"); !worker.StartPending {
 		t.Error("an apply does not start the service")
 	}

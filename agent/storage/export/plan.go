@@ -345,7 +345,7 @@ func (p *restorePlan) checkUpdate(s exportedService) {
 	switch {
 	case s.LeftOut.Awaits != "":
 		h := p.holdPending(s.Spec.Name, "it %s", s.LeftOut)
-		h.first = append(h.first, "orchctl apply -f FILE --wait 10m")
+		h.first = append(h.first, "orchctl apply -f FILE")
 	case s.LeftOut.Good != 0:
 		p.problem(s.Spec.Project, "service %s %s", s.Spec.Name, s.LeftOut)
 	case !p.LastGood && awaitsRun:
@@ -384,16 +384,33 @@ func (p *restorePlan) planStarts() {
 	for _, s := range p.Services {
 		sv, _ := p.after.Service(s.Spec.Name)
 		if h := p.holds[sv.Name]; h != nil {
-			p.report.Stopped = append(p.report.Stopped, sv.Name)
+			p.reportStopped(s, sv)
 			p.problem(s.Spec.Project, "service %s stays stopped: %s", sv.Name, strings.Join(h.reasons, "; "))
 		} else if sv.StartPending && !p.request.Rehearse {
 			p.start = append(p.start, sv.Name)
 		} else if sv.Stopped && s.Stopped {
 			p.problem(s.Spec.Project, "service %s was stopped, and stays so", sv.Name)
 		} else if sv.Stopped && !p.request.Rehearse {
+			p.reportStopped(s, sv)
 			p.reminders = append(p.reminders, api.NextStep{What: "Service " + sv.Name + " is still stopped:", Commands: []string{command + " start " + sv.Name}})
 		}
 	}
+}
+
+// reportStopped makes the restore fail for a service that stays stopped, unless the user has stopped the service
+// before the export, or after it had run in this cluster.
+func (p *restorePlan) reportStopped(s exportedService, sv fsm.Service) {
+	hasRunHere := slices.ContainsFunc(sv.Revisions, func(r fsm.Revision) bool { return r.Outcome == fsm.Good })
+	if p.wasRunning(s) && !hasRunHere {
+		p.report.Stopped = append(p.report.Stopped, sv.Name)
+	}
+}
+
+// wasRunning reports whether a service ran in the old cluster, or was only paused for a rollback with data.
+func (p *restorePlan) wasRunning(s exportedService) bool {
+	return !s.Stopped || slices.ContainsFunc(p.Projects, func(project exportedProject) bool {
+		return slices.Contains(project.Deployment.Running, s.Spec.Name)
+	})
 }
 
 // holdForDependency holds a service if one of its dependencies stays stopped, and reports whether it did.

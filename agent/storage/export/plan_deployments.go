@@ -51,8 +51,7 @@ func (p *restorePlan) holdMismatchedProjects() {
 
 		for _, s := range p.servicesOf(project.Name) {
 			sv, _ := p.after.Service(s.Spec.Name)
-			wasRunning := !s.Stopped || slices.Contains(project.Deployment.Running, sv.Name)
-			if !wasRunning || !sv.Stopped {
+			if !p.wasRunning(s) || !sv.Stopped {
 				continue
 			}
 

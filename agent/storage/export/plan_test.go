@@ -128,6 +128,33 @@ func TestServicesWithoutTheirDataStayStopped(t *testing.T) {
 	wantText(t, "the cluster once it has the label", s.summary(), "cache db etcd pinned ", "a/pinned="+backups[2].ID)
 }
 
+func TestOnlyServicesThatShouldRunAreReportedAsStopped(t *testing.T) {
+	old, s := newState(t, oldCluster, "n1"), newState(t, "ffff0000", "x")
+	old.deploy(service("a", "db", volume("data")))
+	old.deploy(service("a", "off", volume("unused")))
+	old.deploy(service("a", "web"))
+	old.do(fsm.StopService{Service: "off", Stopped: true})
+
+	restore := func(when string, want ...string) {
+		t.Helper()
+		p := s.plan(old, api.ClusterRestoreRequest{})
+		s.do(p.commands()...)
+		if !slices.Equal(p.report.Stopped, want) {
+			t.Errorf("stopped %s = %q, want %q", when, p.report.Stopped, want)
+		}
+	}
+	restore("without backups", "db")
+
+	s.do(fsm.ImportVolume{Key: "data", Node: "x", Incoming: "empty"})
+	restore("once the volume has a node", "db")
+
+	s.do(fsm.StopService{Service: "db"})
+	restore("once db is started")
+
+	s.do(fsm.EndRollout{Service: "web", Revision: 1, Outcome: fsm.Good}, fsm.StopService{Service: "web", Stopped: true})
+	restore("after the user has stopped web")
+}
+
 func TestOneHintStandsForAllDumpsOfAService(t *testing.T) {
 	one, all := volume("one"), volume("all")
 	one.Backup.Dump, all.Backup = []string{"dump"}, &appspec.Backup{Dump: []string{"dump"}, RestoreHint: postgresHint}

@@ -63,5 +63,7 @@ func scaledTo(n string) Fault {
 
 // minReplicas changes scale.min, and nothing that would replace a container.
 func minReplicas(n string) Fault {
-	return shellFault("scale.min is set to "+n, "orchctl get "+serviceName+" -o yaml | sed -E '/ min:/d; s/^( +)max:/\\1min: "+n+"\\n&/' | orchctl apply --yes --wait 0 -f -", "")
+	return shellFault("scale.min is set to "+n,
+		"orchctl get "+serviceName+" -o yaml | sed -E '/ min:/d; s/^( +)max:/\\1min: "+n+"\\n&/' | "+
+			"orchctl apply --yes --wait 0 -f -", "")
 }

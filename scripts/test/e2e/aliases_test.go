@@ -52,8 +52,8 @@ func TestPortMoveAndAliases(t *testing.T) {
 	c.expectOutput(fmt.Sprintf("%d->8000", web.Port), "ls")
 	c.on(c.Nodes[1]).expectRejected("belongs to service redis of project shop", "apply", "--dry-run", "-f", file(service("blog", "second", publish)))
 
-	c.ctl("apply", "--yes", "--wait", "0", "-f",
-		file(service("blog", "cache", "private: true, command: [serve, blog], aliases: [blog_cache, late.example.test, redis]")))
+	c.ctl("apply", "--yes", "--wait", "0", "-f", file(service("blog", "cache",
+		"private: true, command: [serve, blog], aliases: [blog_cache, late.example.test, redis]")))
 	c.ctl("exec", "cache", "--", "/aliases", "expect", "cache=blog", "redis=blog", "LATE.example.test=blog", "kv.example.test.orch.=")
 	c.ctl("exec", "web", "--", "/aliases", "expect", "cache=shop", "redis=shop", "kv.example.test=shop", "Blog_Cache=blog")
 	c.ctl("run", "redis", "--", "/aliases", "expect", "redis=shop", "cache=shop")

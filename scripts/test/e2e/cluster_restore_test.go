@@ -102,7 +102,7 @@ func TestClusterIsRestoredFromItsRepository(t *testing.T) {
 	}
 	rehearsal.expectTexts("start -p shop --wait 0", "hold real credentials")
 	rehearsal.wantNotes("shop", "of-shop")
-	rehearsal.ctl("backup", "status")
+	rehearsal.expectRejected("No new backups", "backup", "status")
 	rehearsal.expectRejected("in a rehearsal", "backup", "now")
 	if after := lost.files(t); !maps.Equal(before, after) {
 		t.Errorf("the repository after a rehearsal = %v, want %v", after, before)
@@ -145,8 +145,12 @@ func checkRestore(c *cluster, lost lostCluster) {
 	c.via = c.Nodes[1] // its commands go through the leader
 	c.expectTexts(strings.Join(lost.restore("-p", "shop"), " "), "restored 1 volume and started 1 service", "orchctl grant ci --role deploy --project shop")
 	c.wantNotes("shop", "of-shop")
+	out, err := c.via.Ctl(c.ctx, lost.restore("-o", "json")...)
+	if err == nil || !strings.Contains(out, "not everything is back (still stopped: cache)") {
+		c.t.Fatalf("error = %v, want that cache is still stopped:\n%s", err, out)
+	}
 	var report api.ClusterRestoreReport
-	c.must(json.Unmarshal([]byte(c.ctl(lost.restore("-o", "json")...)), &report))
+	c.must(json.NewDecoder(strings.NewReader(out)).Decode(&report)) // the error follows the report
 	if got := fmt.Sprint(report.Started, report.Stopped); got != "[web] [cache]" {
 		c.t.Fatalf("started and stopped = %s, want web and cache: %+v", got, report)
 	}
@@ -161,7 +165,7 @@ func checkRestore(c *cluster, lost lostCluster) {
 			}
 		}
 	}
-	c.expectTexts(strings.Join(lost.restore(), " "), "Nothing was changed")
+	c.expectRejected("Nothing was changed", lost.restore()...) // cache is still stopped
 	c.ctl("backup", "now")
 
 	// The commands that it prints work as they are.

@@ -199,7 +199,8 @@ func showDashboardDeployments(b *browser, c *cluster, n *testcluster.Node) {
 	b.t.Helper()
 	path, err := c.WriteSpec("blog", fmt.Sprintf("{name: web, image: %s, private: true}", testdataImage(b.t, "migrate")))
 	if err == nil {
-		_, err = n.Ctl(b.t.Context(), "apply", "--yes", "--wait", "0", "-f", path, "-p", "blog", "--why", dashboardMarkup)
+		_, err = n.Ctl(b.t.Context(), "apply", "--yes", "--wait", "0", "-f", path, "-p", "blog",
+			"--why", dashboardMarkup)
 	}
 	if err != nil {
 		b.t.Fatal(err)

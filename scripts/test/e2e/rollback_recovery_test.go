@@ -99,7 +99,7 @@ func TestRecoveryHasTheRollbackAlthoughAnUploadStalls(t *testing.T) {
 	}
 
 	c := old.replaceCluster(t, lost)
-	c.ctl(lost.restore()...)
+	c.expectRejected("(still stopped: blog)", lost.restore()...) // its directory was never stored
 	c.awaitHealthy("web", 1)
 	c.wantNotes("web", "before")
 }
@@ -113,10 +113,15 @@ func TestRecoveryWithoutTheRollbackLeavesTheProjectStopped(t *testing.T) {
 	old.ctl("backup", "now")
 
 	c := old.replaceCluster(t, lost)
-	c.expectTexts(strings.Join(lost.restore(), " "), "Project shop is stopped, because deployment 3",
-		"orchctl apply -p shop -f FILE --prune", "started 0 services")
+	out, err := c.via.Ctl(c.ctx, lost.restore()...)
+	for _, want := range []string{"Project shop is stopped, because deployment 3",
+		"orchctl apply -p shop -f FILE --prune", "started 0 services", "not everything is back (still stopped: "} {
+		if err == nil || !strings.Contains(out, want) {
+			t.Fatalf("error = %v, want a failure and %q in:\n%s", err, want, out)
+		}
+	}
 
-	_, err := c.release("one", workingWeb, "-p", "shop", "--prune")
+	_, err = c.release("one", workingWeb, "-p", "shop", "--prune")
 	c.must(err)
 	c.ctl("start", "-p", "shop")
 	c.wantNotes("web", "before", "after")

@@ -33,7 +33,8 @@ func (s *scenario) startDatabase() (d *databaseScenario, stop func()) {
 	s.runOn(first, postgresCommand+" start --image "+s.loadPostgresImage(first))
 	s.logProgress("the database has started")
 	address := s.output(first, postgresCommand+" url")
-	s.runOn(second, `orchctl get db | grep -q '^public_port:' || { orchctl get db; echo 'public_port: 5432'; } | orchctl apply -f - --yes --wait 0`)
+	s.runOn(second, `orchctl get db | grep -q '^public_port:' ||
+{ orchctl get db; echo 'public_port: 5432'; } | orchctl apply -f - --yes --wait 0`)
 	before := s.output(second, "orchctl get db etcd")
 	s.runOn(second, postgresCommand+" start")
 	if s.output(second, "orchctl get db etcd") != before {

@@ -82,6 +82,9 @@ func (s *lossScenario) attemptRestore(phases []*restorePhase) (killed bool, err 
 	s.must(cmd.Start())
 	for lines, ended := bufio.NewScanner(output), false; lines.Scan(); {
 		s.logProgress("| " + lines.Text())
+		if strings.HasPrefix(lines.Text(), "The restore has ended") { // it exits with 1 even then, for the database
+			s.t.Error("an attempt has ended the restore, want that it is interrupted")
+		}
 		i := slices.IndexFunc(phases, func(p *restorePhase) bool { return strings.HasPrefix(lines.Text(), p.prefix) && len(p.victims) > 0 })
 		if i < 0 || ended {
 			continue

@@ -61,7 +61,9 @@ func TestTotalLoss(t *testing.T) {
 		s.interruptRestore(files)
 	}
 	s.logProgress("the restore begins")
-	out := s.run("client", restoreCommand, "The restore has ended", "blog.example.com, shop.example.com", "grant ci --role deploy --project shop\n")
+	out := s.run("client", "if "+restoreCommand+"; then exit 1; fi", // the database awaits its dump
+		"The restore has ended", "blog.example.com, shop.example.com", "grant ci --role deploy --project shop\n",
+		"not everything is back (still stopped: ")
 	s.logProgress("the restore has ended")
 	s.run("client", s.printedCommand(out, "orchctl postgres recover"), "All databases of the backup are recovered")
 	s.logProgress("the databases are recovered")

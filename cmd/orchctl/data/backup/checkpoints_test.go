@@ -16,7 +16,7 @@ func TestStatusShowsTheNextCheckpoints(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("ORCH_ADDR", "run/orchd.sock")
 	clitest.ServeFixedResponses(t, "run/orchd.sock", map[string]string{"/v1/volumes": "[]",
-		"/v1/backup": `{"repository":"/r","projects":[
+		"/v1/backup": `{"repository":"/r","export":{"id":"e"},"projects":[
 			{"project":"a","whole":true,"volumes":["a"]},
 			{"project":"b","volumes":["b"],"skipped":[{"name":"db","reason":"it needs a backup without dump"}]},
 			{"project":"c","whole":true,"volumes":["c"],"databases":["shop"]},

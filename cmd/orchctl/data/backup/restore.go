@@ -27,6 +27,9 @@ replaces no service or volume, so it is safe to interrupt and to repeat, and it 
 the repository. Once it has ended, the cluster stores its own backups there. With -p, it restores
 only that project, and the cluster's settings.
 
+It fails if something cannot return, or if a service that was running stays stopped, such as one
+whose volume has only a dump. Its last line names them.
+
 --rehearse tests a recovery while the original cluster runs. It restores the data and runs each
 backup.verify, but starts no service, and restores neither notifications nor the DNS login nor
 the ACME account. The cluster stays a rehearsal, and never writes to the repository.`
@@ -126,7 +129,29 @@ func (a Commands) restoreCluster(
 	}
 
 	unhealthy := a.waitForRestored(cmd, c, report, o.wait)
-	return errors.Join(a.Print(report, func(w io.Writer) { describeRestoreResult(w, report, request.Rehearse) }), unhealthy)
+	err = a.Print(report, func(w io.Writer) { describeRestoreResult(w, report, request.Rehearse) })
+	return errors.Join(err, unhealthy, a.checkEverythingIsBack(report, request.Rehearse))
+}
+
+// checkEverythingIsBack fails if a restore that has ended leaves something missing or stopped.
+func (a Commands) checkEverythingIsBack(report api.ClusterRestoreReport, rehearsal bool) error {
+	var missing []string
+	if len(report.Lost) > 0 {
+		missing = append(missing, "cannot return: "+strings.Join(report.Lost, ", "))
+	}
+	if len(report.Stopped) > 0 && !rehearsal {
+		missing = append(missing, "still stopped: "+strings.Join(report.Stopped, ", "))
+	}
+	if len(missing) == 0 {
+		return nil
+	}
+
+	steps := "under 'Left to do'"
+	if a.Output == "json" {
+		steps = "in the output's key 'next'"
+	}
+	return fmt.Errorf("not everything is back (%s): follow the steps %s",
+		cli.OneLine(strings.Join(missing, "; ")), steps)
 }
 
 func restoreFailure(report api.ClusterRestoreReport, rehearsal bool) error {
@@ -240,16 +265,5 @@ func describeRestoreResult(w io.Writer, report api.ClusterRestoreReport, rehears
 		for _, command := range step.Commands {
 			fmt.Fprintf(w, "     %s\n", strings.ReplaceAll(fsm.PlainText(command), "\n", " "))
 		}
-	}
-
-	var missing []string
-	if len(report.Lost) > 0 {
-		missing = append(missing, "cannot return: "+strings.Join(report.Lost, ", "))
-	}
-	if len(report.Stopped) > 0 && !rehearsal {
-		missing = append(missing, "still stopped: "+strings.Join(report.Stopped, ", "))
-	}
-	if len(missing) > 0 {
-		cli.Fprintf(w, "\nNot everything is back (%s).\n", strings.Join(missing, "; "))
 	}
 }

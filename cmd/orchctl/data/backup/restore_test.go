@@ -1,22 +1,42 @@
-package backup
+package backup_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
-	"orch/agent/api"
+	"orch/cmd/orchctl/root/clitest"
 )
 
-func TestClusterRestoreEndsWithWhatIsMissing(t *testing.T) {
-	for want, report := range map[string]api.ClusterRestoreReport{
-		"Not everything is back (cannot return: service web; still stopped: db).\n": {Lost: []string{"service web"}, Stopped: []string{"db"}},
-		"Not everything is back (cannot return: project shop).\n":                   {Lost: []string{"project shop"}, Unchanged: true},
-		"1. Point the DNS records.\n":                                               {},
+func TestClusterRestoreFailsUnlessEverythingIsBack(t *testing.T) {
+	const stopped, lost = `"stopped":["db","web"]`, `"lost":["project shop"]`
+	for name, c := range map[string]struct{ report, flags, wantErr string }{
+		"everything is back":        {report: `"started":["web"]`, flags: "--wait 0"},
+		"a rehearsal starts none":   {report: stopped, flags: "--rehearse"},
+		"a dry run":                 {report: stopped, flags: "--dry-run"},
+		"stopped":                   {report: stopped, wantErr: "(still stopped: db, web): follow the steps"},
+		"stopped, without a wait":   {report: stopped, flags: "--wait 0", wantErr: "still stopped: db, web"},
+		"stopped, in JSON":          {report: stopped, flags: "-o json", wantErr: "db, web): follow the steps in the"},
+		"stopped after a repeat":    {report: stopped + `,"unchanged":true`, wantErr: "still stopped: db, web"},
+		"lost":                      {report: lost, wantErr: "(cannot return: project shop)"},
+		"lost, even in a rehearsal": {report: lost, flags: "--rehearse", wantErr: "(cannot return: project shop)"},
 	} {
-		var out strings.Builder
-		report.Next = []api.NextStep{{What: "Point the DNS records."}}
-		if describeRestoreResult(&out, report, false); !strings.HasSuffix(out.String(), want) {
-			t.Errorf("output = %q, want it to end with %q", out.String(), want)
-		}
+		t.Run(name, func(t *testing.T) {
+			t.Chdir(t.TempDir())
+			t.Setenv("ORCH_ADDR", "run/orchd.sock")
+			clitest.ServeFixedResponses(t, "run/orchd.sock", map[string]string{
+				"/v1/backup/restore": `{"report":{"cluster":"c1","next":[{"what":"Point DNS."}],` + c.report + "}}\n",
+			})
+			clitest.WriteTestFile(t, "password", "secret")
+
+			line := strings.TrimSpace("backup restore /r --password-file password --yes " + c.flags)
+			out, _, err := clitest.RunWithStreams(t, line)
+			if (err == nil) != (c.wantErr == "") || !strings.Contains(fmt.Sprint(err), c.wantErr) {
+				t.Fatalf("error = %v, want %q", err, c.wantErr)
+			}
+			if err != nil {
+				clitest.WantText(t, out, "Point DNS.")
+			}
+		})
 	}
 }

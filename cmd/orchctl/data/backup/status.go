@@ -26,8 +26,10 @@ would cost now, and which checkpoint each project's next new image or migration 
 -o wide adds each node's version of restic, and when each standby copy, backup and the export was
 last found whole.
 
-The command fails if a node that is up cannot open the repository, if the last export or a volume's
-last standby copy, backup, verification or pruning has failed, or if one is overdue or damaged.`,
+The command fails if the cluster stores no backups, if none of its volumes has the key 'backup', or
+if a volume with that key, or the export, is not in the repository yet. It also fails if a node that
+is up cannot open the repository, or if the last export, standby copy, backup, verification or
+pruning has failed, is overdue or is damaged.`,
 		Example: "  orchctl backup status\n  orchctl backup status -o json | jq '.nodes[], .volumes[] | select(.error)'",
 	}
 
@@ -69,7 +71,7 @@ last standby copy, backup, verification or pruning has failed, or if one is over
 				fmt.Fprintf(a.Stderr, "warning: the export: %s\n", e.Check.Warning)
 			}
 
-			return repositoryError(status)
+			return cmp.Or(repositoryError(status), report.checkBackupsExist())
 		})
 	})
 }

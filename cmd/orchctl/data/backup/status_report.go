@@ -2,6 +2,7 @@ package backup
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -53,8 +54,7 @@ func (r statusReport) verdict() (lines []string) {
 		return append(lines, "No backups: "+noRepositoryHint)
 	}
 	if r.ReadOnly {
-		return append(lines,
-			"No new backups: nothing is stored in a rehearsal, or until 'orchctl backup restore' has ended.")
+		return append(lines, "No new backups: "+readOnlyHint+".")
 	}
 
 	if hosts := r.HostNodes(); len(hosts) > 0 {
@@ -80,6 +80,44 @@ func (r statusReport) verdict() (lines []string) {
 		cli.Plural(len(r.Volumes), "volume"), cli.Age(oldest.Time))}
 }
 
+// checkBackupsExist fails unless the repository has everything that is set up to be there, and that is more than
+// nothing. Beside other backups, a volume without the key 'backup' is no error: it may be a cache.
+func (r statusReport) checkBackupsExist() error {
+	if r.Repository == "" {
+		return errors.New(noRepositoryHint)
+	}
+	if r.ReadOnly {
+		return errors.New(readOnlyHint)
+	}
+
+	if unstored := r.unstoredVolumes(); len(unstored) > 0 {
+		return fmt.Errorf("no backup of %s is stored yet; run 'orchctl backup now'", nameAll("volume", unstored))
+	}
+	if r.Export != nil && r.Export.ID == "" {
+		return errors.New("no export of the specs and settings is stored yet; run 'orchctl backup now'")
+	}
+
+	if len(r.Volumes) == 0 && len(r.undeclared) > 0 {
+		return fmt.Errorf("no volume is backed up; set the key 'backup' for %s", nameAll("volume", r.undeclared))
+	}
+	if len(r.Volumes) == 0 && r.Export == nil {
+		return fmt.Errorf("nothing is backed up; run 'orchctl backup init %s --export'",
+			fsm.CommandArgument(r.Repository, "REPOSITORY"))
+	}
+	return nil
+}
+
+func (r statusReport) unstoredVolumes() (names []string) {
+	for _, v := range r.Volumes {
+		if v.Newest == "" {
+			names = append(names, v.Name)
+		}
+	}
+	return names
+}
+
+const readOnlyHint = "nothing is stored in a rehearsal, or until 'orchctl backup restore' has ended"
+
 const moveRepositoryAdvice = "Keep them in a bucket or on an SFTP server elsewhere: 'orchctl backup init REPOSITORY --replace'"
 
 func localRepositoryWarning(hosts []string) string {
@@ -93,13 +131,7 @@ func (r statusReport) gaps() (gaps []string) {
 		gaps = append(gaps, "the key 'backup' is not set for "+nameAll("volume", r.undeclared))
 	}
 
-	var unstored []string
-	for _, v := range r.Volumes {
-		if v.Newest == "" {
-			unstored = append(unstored, v.Name)
-		}
-	}
-	if len(unstored) > 0 {
+	if unstored := r.unstoredVolumes(); len(unstored) > 0 {
 		gaps = append(gaps, "none is stored yet of "+nameAll("volume", unstored))
 	}
 

@@ -42,6 +42,34 @@ func TestStatusBeginsWithItsVerdict(t *testing.T) {
 	}
 }
 
+func TestStatusFailsWithoutBackups(t *testing.T) {
+	const onlyOther = `,"volumes":[{"name":"other","newest":"4f1c09ab"}]`
+	const noVolumeInUse = `,"volumes":[],"projects":[{"project":"blog"}]`
+	for name, c := range map[string]struct{ changes, wantErr string }{
+		"up to date":                   {},
+		"one volume without the key":   {changes: onlyOther},
+		"only stateless services":      {changes: noVolumeInUse},
+		"volumes without an export":    {changes: `,"export":null`},
+		"a repository on a node":       {changes: `,"nodes":[{"local":true}]`},
+		"no repository":                {`,"repository":""`, "run 'orchctl backup init REPOSITORY'"},
+		"an unfinished restore":        {`,"read_only":true`, "nothing is stored"},
+		"no first backup":              {`,"volumes":[{"newest":""}]`, "no backup of volume db is stored yet"},
+		"no first export":              {`,"export":{"id":""}`, "no export of the specs"},
+		"no volume with the key":       {`,"volumes":[]`, "set the key 'backup' for volume db"},
+		"neither volume nor an export": {noVolumeInUse + `,"export":null`, "nothing is backed up"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			serveStatus(t, c.changes)
+			for _, line := range []string{"backup status", "backup status -o json"} {
+				out, _, err := clitest.RunWithStreams(t, line)
+				if (err == nil) != (c.wantErr == "") || !strings.Contains(fmt.Sprint(err), c.wantErr) || out == "" {
+					t.Errorf("%s: error = %v, want %q, after the output:\n%s", line, err, c.wantErr, out)
+				}
+			}
+		})
+	}
+}
+
 func TestRepositoryOnANodePromisesNothingAfterItsLoss(t *testing.T) {
 	serveStatus(t, `,"nodes":[{"local":true}],"losses":[{"what":"everything"},{"lost":"the writes of the last 5m"}]`)
 	if out := clitest.MustRun(t, "backup", "status"); strings.Contains(out, "last 5m") {
