@@ -7,7 +7,6 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
-	"orch/fsm/appspec"
 )
 
 // confirm shows the plans, and asks for confirmation if a running service changes. In a terminal,
@@ -48,6 +47,7 @@ func (a *applier) showPlans(plans []Result) error {
 		return err
 	}
 
+	a.noteAwaitedProtections(plans)
 	for _, p := range plans { // below all plans, where they are seen at the prompt
 		if len(p.NotInFile) > 0 {
 			cli.PrintLine(a.Stdout, "note: services of the project that are not in this file, and left as they are: %s",
@@ -74,19 +74,9 @@ func (a *applier) showPlans(plans []Result) error {
 // changesRunningService reports whether any plan changes an existing service.
 func changesRunningService(plans []Result) bool {
 	return slices.ContainsFunc(plans, func(p Result) bool {
-		updates := p.Base != 0 && !p.Idle() && !onlyRelaxesDependencies(p.Plan)
+		updates := p.Base != 0 && !p.Idle() && !onlyAddsNewDefaults(p.Plan)
 		return updates || p.pausesAnotherService() || len(p.BackupLosses) > 0
 	})
-}
-
-// onlyRelaxesDependencies reports whether a plan does no more than an unchanged Compose file with
-// required: false does at fsm.ProjectLevel. A script must be able to apply such a file as before.
-func onlyRelaxesDependencies(p api.Plan) bool {
-	return len(p.Changes) > 0 && !slices.ContainsFunc(p.Rows, func(r api.PlanRow) bool { return r.Action != "keep" && r.Action != "place" }) &&
-		!slices.ContainsFunc(p.Changes, func(c api.Change) bool {
-			nowOptional := strings.HasPrefix(c.Key, "depends_on.") && strings.Replace(c.To, appspec.OptionalSuffix, "", 1) == c.From
-			return !nowOptional && (c.Key != "health.ignore_after" || c.From != "")
-		})
 }
 
 // pausesAnotherService reports whether a plan takes a port from a service that is down meanwhile.

@@ -20,6 +20,8 @@ import (
 // projectState is what one apply knows about projects.
 type projectState struct {
 	list []api.ProjectInfo // those that the user can see
+	// level is the cluster's state level.
+	level int
 	// recorded is set if the cluster keeps records of projects.
 	recorded bool
 	// isolated comes from the owners, which unlike the list include a change through another node.
@@ -100,6 +102,7 @@ func (a *applier) offerIsolation(file specFile) error {
 	defer cancel()
 
 	owners, err := a.client.Owners(ctx)
+	a.projects.level = owners.Level
 	a.projects.recorded, a.projects.isolated = owners.Level >= fsm.ProjectLevel, slices.Collect(maps.Keys(owners.Isolated))
 	if err != nil {
 		return err

@@ -7,7 +7,7 @@ import (
 	"orch/fsm/appspec"
 )
 
-// Advice for a cluster below appspec.ComposeLevel.
+// Advice for a cluster that has not finished an upgrade.
 const (
 	finishUpgrade     = "'orchctl upgrade --finish'"
 	applyAfterUpgrade = "apply this file again after " + finishUpgrade
@@ -54,6 +54,17 @@ func (cr *converter) upgraded() bool {
 // hasProjects reports whether the cluster can isolate projects.
 func (cr *converter) hasProjects() bool {
 	return cmp.Or(cr.cluster.Level, fsm.NewestLevel) >= fsm.ProjectLevel
+}
+
+// mayDeriveSafeDefault reports whether the cluster accepts what only fsm.SafeDefaultsLevel derives from the key at
+// that path. If not, it notes that, and the caller converts the key as 1.0.0 did, so that the file still applies.
+// A key in x-orch is not derived, and the cluster refuses it.
+func (cr *converter) mayDeriveSafeDefault(at ...string) bool {
+	if cmp.Or(cr.cluster.Level, fsm.NewestLevel) >= fsm.SafeDefaultsLevel {
+		return true
+	}
+	cr.addNote("not in full effect yet: "+applyAfterUpgrade, at...)
+	return false
 }
 
 // runningSpec returns the current spec of the service that has this name in the file.
