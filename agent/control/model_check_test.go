@@ -18,7 +18,7 @@ const (
 	promiseTurns       = "2, 6: a turn is issued once, and a request is counted once"
 	promiseDrain       = "4: no container is stopped under a request"
 	promiseServing     = "4: a planned change leaves a container, or requests wait for one"
-	promiseCapacity    = "an update never lowers the number of healthy containers"
+	promiseCapacity    = "an update keeps the healthy containers, or all but rollout.parallel if it stops them first"
 	promiseSteady      = "a version is good only after it has stayed healthy for rollout.steady"
 	promiseSameState   = "7: equal logs give equal states"
 	promiseJobs        = "11: a run starts once, and one at a time"
@@ -314,21 +314,21 @@ func (m *clusterModel) checkFollower() {
 	}
 }
 
-// checkCapacity applies to services that get stand-ins, unless the cluster is recovering from a fault.
-// A reboot and the deadline of a drain may stop a container without one.
+// checkCapacity applies to services without volumes, unless the cluster is recovering from a fault.
+// A reboot and the deadline of a drain may stop any container.
 func (m *clusterModel) checkCapacity(sv fsm.Service, c fsm.Command, before *fsm.State) {
 	was, is := before.Rotation(sv.Name), m.s.Rotation(sv.Name)
 	if len(is) >= len(was) || m.promises.faulty || sv.Spec.RunOnce {
 		return
 	}
-	stopsFirst := func(r fsm.Revision) bool { return m.stopsFirst(r.Spec) || len(r.Spec.Volumes) > 0 }
+	hasVolumes := func(r fsm.Revision) bool { return len(r.Spec.Volumes) > 0 }
 	forced := func(row fsm.Container) bool {
 		n, _ := before.Node(row.Node)
 		after, _ := m.s.Container(row.Service, row.Number)
 		return !m.s.InRotation(after) && (n.DrainDeadline != 0 && m.now >= n.DrainDeadline ||
 			isRebooting(m.s, row.Node) || m.promises.bootedAt[row.Node] > row.Began)
 	}
-	if slices.ContainsFunc(sv.Revisions, stopsFirst) || slices.ContainsFunc(was, forced) {
+	if slices.ContainsFunc(sv.Revisions, hasVolumes) || slices.ContainsFunc(was, forced) {
 		return
 	}
 	wanted := sv.Decision.Desired // or fewer, if the command was planned before the service was scaled up
@@ -341,9 +341,31 @@ func (m *clusterModel) checkCapacity(sv fsm.Service, c fsm.Command, before *fsm.
 			break
 		}
 	}
-	if m.stats.checks[promiseCapacity]++; len(is) < wanted {
+
+	m.stats.checks[promiseCapacity]++
+	if sv.IsWorker() && wanted > 1 {
+		m.stats.paths["capacity of a worker"]++
+	}
+	if len(is) < wanted-m.allowedOutage(sv, c) {
 		m.fail(promiseCapacity, "%s leaves %s with %d of %d healthy containers", commandName(c), sv.Name, len(is), wanted)
 	}
+}
+
+// allowedOutage returns how many replicas may be out after a command: none with stand-ins, and otherwise
+// rollout.parallel. A worker loses only one to a version that cannot run.
+func (m *clusterModel) allowedOutage(sv fsm.Service, c fsm.Command) (replicas int) {
+	renew, isRenewal := c.(fsm.Renew)
+	for _, r := range sv.Revisions {
+		if m.stopsFirst(r.Spec) {
+			replicas = max(replicas, 1, r.Spec.Rollout.Parallel)
+		}
+	}
+
+	isBadTarget := func(r fsm.Revision) bool { return r.Build == renew.Build && isBadImage(r.Spec.Image) }
+	if isRenewal && sv.IsWorker() && slices.ContainsFunc(sv.Revisions, isBadTarget) {
+		return min(replicas, 1)
+	}
+	return replicas
 }
 
 // checkSteady looks in the log for a container that has proved a new version.

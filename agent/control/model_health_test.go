@@ -268,69 +268,6 @@ func countServing(v *fsm.State, sv fsm.Service) (count int) {
 	return count
 }
 
-// awaitRepairs waits until no broken container runs on a node that the leader can reach. Each has the time
-// that the table gives for its case.
-func (m *clusterModel) awaitRepairs() {
-	// The restart of one container can postpone those of the others.
-	for turns := len(m.s.Containers) + 1; ; turns-- {
-		n, c := m.findBrokenContainer()
-		if c == nil {
-			return
-		}
-
-		m.stats.checks[promiseRepaired]++
-		m.waitWhileBroken(n, c, m.now+repairMargin) // until the leader has found its case
-		due := m.restartTime(c)
-		if n.runsBroken(c) && due > m.now+longestRepairWait { // due comes from the code under test
-			m.fail(promiseRepaired, "%s is to be restarted in %d s, later than any line of the table", c, (due-m.now)/1000)
-		}
-		m.waitWhileBroken(n, c, due+repairMargin)
-
-		switch {
-		case !n.runsBroken(c):
-			continue
-		case !n.hasLeader():
-			return
-		case m.restartTime(c) <= due || turns <= 0:
-			m.fail(promiseRepaired, "%s is still broken, %d s after its time in the table", c, (m.now-due)/1000)
-		}
-	}
-}
-
-func (m *clusterModel) waitWhileBroken(n *modelNode, c *modelContainer, until int64) {
-	for m.now < until && n.runsBroken(c) {
-		m.wait(time.Duration(min(20_000, until-m.now))*time.Millisecond, 0)
-	}
-}
-
-func (n *modelNode) runsBroken(c *modelContainer) bool {
-	return slices.Contains(n.containers, c) && c.broken && !c.exited
-}
-
-// restartTime returns when (ms) the table restarts a container, or the time of its row's last change if it does not.
-func (m *clusterModel) restartTime(c *modelContainer) int64 {
-	row, _ := m.s.Container(c.row.Service, c.row.Number)
-	sv, _ := m.s.Service(row.Service)
-	at, _ := newRepairPlanner(m.s, nil, m.now).policy.RestartTime(sv, row)
-
-	// A new leader has not seen a row pass that is down, and takes it for a starting one.
-	if row.Health() == fsm.RowDown && row.Code == fsm.CauseSlowStart && m.electedAt >= row.Since {
-		at = row.Since + health.StartTimeout(sv, row).Milliseconds()
-	}
-	return max(at, row.Since)
-}
-
-func (m *clusterModel) findBrokenContainer() (*modelNode, *modelContainer) {
-	for _, n := range m.nodes {
-		for _, c := range n.containers {
-			if c.broken && !c.exited {
-				return n, c
-			}
-		}
-	}
-	return nil, nil
-}
-
 // condition is the truth about a container, which the leader has to infer from the results of its checks.
 type condition string
 

@@ -72,7 +72,7 @@ func (m *clusterModel) checkWaysBack() {
 	h := m.s.History(modelProject)
 	situation := fmt.Sprint(h.Latest().Number, h.Latest().Result(), h.Rollback.Phase)
 	for _, n := range m.nodes {
-		situation += fmt.Sprint(n.powered, n.images.prunedAt)
+		situation += fmt.Sprint(n.powered, n.images.prunedAt, m.wasRemoved(n.id))
 	}
 	for _, w := range m.shownWays() {
 		m.checkWay(w)
@@ -287,10 +287,13 @@ func (m *clusterModel) containerDifference(w modelWay) string {
 			want = []string{sv.Spec.Image}
 		}
 		got = slices.Compact(got)
-		keepsReplicas := !stopsAll && m.s.ReplicaOut(sv, 0) != "" // none stops while another is out
+		keepsReplicas := !stopsAll && m.s.ReplicaOut(sv, 0) != "" // none that works stops while another is out
 		awaitsData := (!runsOnMember || keepsReplicas) && m.awaitsRemovedNode(sv)
 		if !slices.Equal(got, want) && !m.hasCauseBesideImage(sv) && !awaitsData {
 			return fmt.Sprintf("%s runs %q, want %q", sv.Name, got, want)
+		}
+		if m.keepsCrashingReplica(sv) && !m.hasCauseBesideImage(sv) {
+			return sv.Name + " keeps a replica that cannot run"
 		}
 	}
 	return ""
@@ -304,6 +307,14 @@ func (m *clusterModel) awaitsRemovedNode(sv fsm.Service) bool {
 		return mounted && r.Node != "" && m.wasRemoved(r.Node)
 	}
 	return m.promises.faulty && slices.ContainsFunc(m.s.Volumes, isOnRemovedNode) && m.saysWhy(sv)
+}
+
+// keepsCrashingReplica reports whether a replica on a member still has an earlier image that cannot run. Replacing
+// that replica stops nothing that works, so it must not wait for the others.
+func (m *clusterModel) keepsCrashingReplica(sv fsm.Service) bool {
+	return sv.Spec.HasScope(appspec.ScopeReplica) && slices.ContainsFunc(m.s.Rows(sv.Name), func(row fsm.Container) bool {
+		return isBadImage(row.Image) && row.Image != sv.Spec.Image && !m.wasRemoved(row.Node)
+	})
 }
 
 func (m *clusterModel) wasRemoved(node string) bool {

@@ -108,6 +108,7 @@ func TestModelKeepsItsPromises(t *testing.T) {
 	histories := []history{ // for what the seeds reach only by chance
 		{"apply db if-lost verify keep-one", "wait 70s", "cut-off owner", "until finishrestore", "recover", "isolate", "wait 20s", "intrude"},
 		{"apply web migrate", "until begintask", "power-off n1"},
+		{"apply cron long-job", "wait 20s", "break cron all"},
 		{"deploy web built", "wait 20s", "deploy web built", "wait 40s", "prune n1 n2", "leave n3", "wait 40s"},
 		{"preview a", "wait 20s", "drain n1 5m", "drain n2 5m", "drain n3 5m"},
 		{"apply db", "wait 20s", "deploy db migrate no-checkpoint", "wait 8s", "deploy db", "wait 8s",
@@ -151,7 +152,7 @@ func TestModelKeepsItsPromises(t *testing.T) {
 		"half restored", "rollback given up", "stale rollback plan", "upload decided after a checkpoint",
 		"update with one wait", "env set", "env cp", "env rollback", "variables return with their service",
 		"removal by down", "removal by service rm", "action waits for an image", "leader undoes half an apply",
-		"leader undoes a failed apply", "recovery from a fault"}
+		"leader undoes a failed apply", "recovery from a fault", "capacity of a worker"}
 	for _, way := range []string{"with code", "with data", "with part of the data", "to a renamed volume",
 		"past a removed service", "past a service added again", "after a node has left", "after a prune"} {
 		paths = append(paths, "way back "+way)

@@ -8,7 +8,7 @@ package control
 //	node, storage, backup            what a node does
 //	check, data                      the promises, and for how long a fault excuses an outage
 //	rollback, settle                 more promises
-//	image, env, health               their steps and promises
+//	image, env, health, repair       their steps and promises
 //	worker                           the same for services that never listen
 //	deployment, rollback_way_back    what each deployment ran, and whether a rollback returns to that
 //	generator, search                making, running and shrinking histories

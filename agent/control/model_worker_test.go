@@ -16,6 +16,9 @@ import (
 
 const promiseWorkers = "22: a worker has no more containers than replicas"
 
+// orphanMargin (ms) allows for the passes in which a node finds a container without a row, stops it and sees it exit.
+const orphanMargin = 4 * maxRoundGap
+
 // workerWords are valid in steps, but not among their choices, because those decide what the other seeds generate.
 var workerWords = []string{
 	"cron", "consumer", "start-first", "after-consumer", "parallel", "long-job", "hourly", "pauseworker",
@@ -80,24 +83,44 @@ func (m *clusterModel) checkWorkerContainers(started *modelContainer) {
 	m.stats.checks[promiseWorkers]++
 	for _, n := range m.nodes {
 		for _, c := range n.containers {
-			if c.exited || c.command != "" || c.spec.Name != started.spec.Name || m.wasDownSince(n.id, c.row.Index) {
+			if c.exited || c.command != "" || c.spec.Name != started.spec.Name || c.hasRow(m.s) {
 				continue
 			}
 
-			row, _ := m.s.Container(c.row.Service, c.row.Number)
-			if row.Created != c.row.Created || row.Generation != c.row.Generation {
+			if !m.outlivesDeadNode(n, c) {
 				m.fail(promiseWorkers, "%s starts while generation %d of %s runs on %s", started, c.row.Generation, c, n.id)
 			}
+			m.stats.paths["worker beside that of a dead node"]++
 		}
 	}
 }
 
-// wasDownSince is the exception to promiseWorkers.
-func (m *clusterModel) wasDownSince(node string, index uint64) bool {
-	return slices.ContainsFunc(m.log, func(e logEntry) bool {
-		n, member := e.state.Node(node)
-		return e.state.Applied >= index && (!member || isDown(n.Status))
-	})
+func (c *modelContainer) hasRow(v *fsm.State) bool {
+	row, _ := v.Container(c.row.Service, c.row.Number)
+	return row.Created == c.row.Created && row.Generation == c.row.Generation
+}
+
+// outlivesDeadNode is the exception to promiseWorkers: a container has lost its row while its node was down, and
+// the node has not been back for long enough to stop it.
+func (m *clusterModel) outlivesDeadNode(n *modelNode, c *modelContainer) bool {
+	last := len(m.log) - 1 // the last entry with its row
+	for !c.hasRow(m.log[last].state) {
+		last--
+	}
+	lostAt := m.log[last+1].state.Stamp
+
+	wasDown := false // in a state that the plan may have seen
+	for _, e := range slices.Backward(m.log[:last+1]) {
+		record, isMember := e.state.Node(n.id)
+		wasDown = wasDown || !isMember || isDown(record.Status)
+		if e.state.Stamp < lostAt-4*maxProposalDelay {
+			break
+		}
+	}
+
+	backAt := max(lostAt, n.changedAt, m.electedAt)
+	stoppedBy := backAt + orphanDelay + time.Duration(c.spec.Grace).Milliseconds() + orphanMargin
+	return wasDown && (!n.hasLeader() || m.now < stoppedBy)
 }
 
 // generateWorkerHistory puts changes and faults into the phases of other changes.
@@ -118,11 +141,15 @@ func generateWorkerHistory(seed uint64) history {
 
 	g.chances["crash"] = 0.15
 	g.chances["unhealthy"] = 0.1
+	isParallel := seed/4%3 == 0
 	for range 6 + g.IntN(10) {
 		verb := pick(g, "apply", "apply", "apply", "rollback", "restart", "scale", "scale", "stop", "start", "remove",
 			"drain", "undrain", "move", "move", "backup", "restore", "reboot", "elect", "kill-daemon", "power-off",
 			"cut-off", "slow-down", "recover", "recover", "crash", "hang", "break", "lose-dependency")
 		g.addVerb(verb)
+		if verb == "apply" && isParallel {
+			g.steps[len(g.steps)-1] += " parallel"
+		}
 
 		if phases := strings.Fields(phasesAfter[verb]); len(phases) > 0 && g.IntN(2) == 0 {
 			g.addWait(pick(g, "until", "hold"), append(phases, "pauseworker")...)
