@@ -40,6 +40,8 @@ type Row struct {
 	ExactTurn bool `json:"exact_turn,omitempty"`
 	// StopSkipped is set if its node cannot stop it, and its service has gone on without waiting for that.
 	StopSkipped bool `json:"stop_skipped,omitempty"`
+	// SteadyInMS is what a healthy container of a new build has left of rollout.steady.
+	SteadyInMS int64 `json:"steady_in_ms,omitempty"`
 }
 
 // The phases that only finished containers have in a Row.
@@ -140,6 +142,7 @@ func (r Row) withState(v *fsm.State, c fsm.Container, now int64) Row {
 	sv, _ := v.Service(c.Service)
 	r.State = ContainerState(v, sv, c, now)
 	r.Started = TimeOf(c.Began)
+	r.SteadyInMS = steadyIn(sv, c, now)
 	// Failures is all that is known about the restarts below level 18.
 	r.Restarts = max(c.Restarts.Count, c.Failures)
 	r.LastRestart = Restart{TimeOf(c.Restarts.At), DisplayRowReason(c.Restarts.Reason)}
@@ -157,6 +160,16 @@ func (r Row) withState(v *fsm.State, c fsm.Container, now int64) Row {
 		r.Reason = withNodeStatus(r.Reason, c.Node, n.Status)
 	}
 	return r
+}
+
+// steadyIn returns how much longer (ms) a row must stay healthy to prove the build that is being rolled out.
+func steadyIn(sv fsm.Service, c fsm.Container, now int64) int64 {
+	newest := sv.Newest()
+	isOnTrial := newest.Outcome == fsm.Rolling && c.Build == newest.Build && !sv.BuildWasGood(c.Build)
+	if !isOnTrial || !c.IsHealthy() {
+		return 0
+	}
+	return max(0, c.Since+sv.Spec.SteadyFor().Milliseconds()-now)
 }
 
 // WithUnscheduled adds the containers that have no row: finished ones, and the first of each service that waits.

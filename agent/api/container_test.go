@@ -29,3 +29,24 @@ func TestServiceWithoutContainersShowsWhy(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAHealthyContainerOfANewBuildCountsDownSteady(t *testing.T) {
+	good := fsm.Revision{Number: 1, Build: 1, Outcome: fsm.Good}
+	for name, c := range map[string]struct {
+		newestBuild, build uint64
+		healthy            bool
+		now, want          int64
+	}{
+		"new":              {2, 2, true, 4000, 7000},
+		"already steady":   {2, 2, true, 20_000, 0},
+		"not healthy":      {2, 2, false, 4000, 0},
+		"of the old build": {2, 1, true, 4000, 0},
+		"rolled back":      {1, 1, true, 4000, 0},
+	} {
+		newest := fsm.Revision{Number: 2, Build: c.newestBuild, Outcome: fsm.Rolling}
+		row := fsm.Container{Build: c.build, Status: c.healthy, Since: 1000, Desired: fsm.Running, Observed: fsm.Running}
+		if got := steadyIn(fsm.Service{Revisions: []fsm.Revision{good, newest}}, row, c.now); got != c.want {
+			t.Errorf("%s: %d ms are left, want %d", name, got, c.want)
+		}
+	}
+}

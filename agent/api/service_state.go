@@ -53,6 +53,8 @@ type ServiceStatus struct {
 	Worker bool `json:"worker,omitempty"`
 	// Blocked says which dependency it waits for, if the user has to act.
 	Blocked string `json:"blocked,omitempty"`
+	// Stuck says why its newest revision cannot run unless a user acts or a node returns.
+	Stuck string `json:"stuck,omitempty"`
 	// Planned is set while it lacks containers because of a change that has neither failed nor is overdue.
 	Planned PlannedChange `json:"planned,omitempty"`
 	// Failing and Slow are set while its requests are. Neither affects State or Status.Impaired.

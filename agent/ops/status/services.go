@@ -30,6 +30,7 @@ func describeServices(v *fsm.State, now int64) (services []api.ServiceStatus, do
 			s.State, s.Cause = api.StateUnplaced, obstacle
 		}
 
+		s.Stuck = api.DisplayRowReason(control.StuckReason(v, sv, unplaced, now))
 		s.Planned = plannedChange(v, sv, *s, now)
 		shouldRun := !sv.Stopped && !sv.Removing && s.Desired != 0
 		if !shouldRun || s.Healthy+s.Degraded > 0 || v.FailsTogether(sv.Name) {

@@ -11,6 +11,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
+	"orch/cmd/orchctl/cli/await"
 	"orch/fsm"
 	"orch/fsm/appspec"
 )
@@ -118,8 +119,8 @@ func (a *applier) applyPlan(specs []appspec.Spec, plans []Result, i int) (err er
 	defer cancel()
 
 	p, done := &plans[i], "service %s applied"
-	if len(plans) == 1 {
-		done += "; watch with 'orchctl ps' and 'orchctl status', and see the result with 'orchctl history %[1]s'"
+	if p.Stopped {
+		done += ", but it is stopped; 'orchctl start %[1]s' starts it"
 	}
 
 	ctx = a.withDeployment(ctx, p.Service)
@@ -147,7 +148,7 @@ func (a *applier) applyPlan(specs []appspec.Spec, plans []Result, i int) (err er
 	}
 
 	p.Applied = true
-	if a.Output != "json" && (p.Dropped || !a.waits()) { // the wait reports the others
+	if a.Output != "json" && (!p.shouldRun() || !a.waits()) { // the wait reports the others
 		cli.PrintLine(a.Stdout, done, p.Service)
 	}
 
@@ -304,8 +305,8 @@ func (a *applier) explainPartialApply(plans []Result, err error) error {
 	return fmt.Errorf("%w\nrepeat the command to finish the rest", err)
 }
 
-// printOutcome prints the plans as JSON, even after the error err, or else advice on watching the
-// rollouts. It returns the error of the command so far.
+// printOutcome prints the plans as JSON, even after the error err, or else that the result is unknown
+// without a wait. It returns the error of the command so far.
 func (a *applier) printOutcome(plans []Result, err error) error {
 	if err == nil {
 		err = uncheckedImagesError(plans)
@@ -313,10 +314,17 @@ func (a *applier) printOutcome(plans []Result, err error) error {
 	if a.Output == "json" {
 		return errors.Join(a.Print(plans, nil), err)
 	}
-	if err == nil && !a.waits() && len(plans) > 1 && slices.ContainsFunc(plans, func(p Result) bool { return p.Applied }) {
-		fmt.Fprintln(a.Stdout, "watch with 'orchctl ps' and 'orchctl status', and see each result with 'orchctl history SERVICE'")
+	if err != nil || a.waits() {
+		return err
 	}
-	return err
+
+	started := slices.DeleteFunc(slices.Clone(plans), func(p Result) bool { return !p.Applied || !p.shouldRun() })
+	if len(started) == 1 {
+		fmt.Fprintln(a.Stdout, await.UnknownResult(started[0].Service))
+	} else if len(started) > 1 {
+		fmt.Fprintln(a.Stdout, await.UnknownResult("SERVICE"))
+	}
+	return nil
 }
 
 // uncheckedImagesError returns an error for each service whose only possible change is a new image,

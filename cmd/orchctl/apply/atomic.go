@@ -15,8 +15,6 @@ import (
 	"orch/fsm/appspec"
 )
 
-const defaultAtomicWait = 30 * time.Minute
-
 // checkAtomic refuses --atomic unless one rollback could undo the whole apply.
 func (a *applier) checkAtomic(specs []appspec.Spec) error {
 	if !a.atomic {

@@ -11,6 +11,7 @@ import (
 
 	"orch/agent/api/specfile"
 	"orch/cmd/orchctl/cli"
+	"orch/cmd/orchctl/cli/await"
 	"orch/cmd/orchctl/cli/selection"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm/appspec"
@@ -27,6 +28,10 @@ The command first shows a plan. New services are created immediately, and change
 or --yes. They are applied as a rolling update, which is rolled back if it does not become healthy.
 A service whose volume allows only one writer is stopped first. Before a migration or a new image,
 apply takes a checkpoint of the volumes that have a backup, for 'orchctl rollback --with-data'.
+
+The command waits until every service is rolled out and healthy, and fails if one is not. It gives
+up after a minute on what cannot proceed without you, such as a service that no node can take. The
+rollout then goes on in the cluster, as it does after Ctrl-C, unless --atomic rolls it back.
 
 --rehearse runs the migrations and the new version on a copy of the project's volumes, and changes
 nothing. --take-over moves an application that Docker Compose runs on this machine, with its data:
@@ -89,9 +94,6 @@ func Command(session *cli.Session) *cobra.Command {
   orchctl apply -f deploy/acts.yaml --yes --why 'release 7'
   orchctl apply -f - < acts.yaml`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if (o.atomic || o.takeOver) && !cmd.Flags().Changed("wait") {
-				o.waitLimit = defaultAtomicWait
-			}
 			if err := o.check(cmd); err != nil {
 				return err
 			}
@@ -115,8 +117,8 @@ func Command(session *cli.Session) *cobra.Command {
 	f.BoolVar(&o.verbose, "verbose", false, "Show the plan for each container, and the notes that were shown before")
 	f.BoolVar(&o.force, "force", false, "Replace all containers even if nothing changed, such as after rebuilding an image with the same tag")
 	f.BoolVar(&o.prune, "prune", false, "Remove the project's services that are no longer in the file")
-	f.DurationVar(&o.waitLimit, "wait", 0, "Wait this long for rolling updates to finish, and fail if one does not succeed")
-	f.BoolVar(&o.atomic, "atomic", false, "Roll back the project if any service fails (implies --wait 30m)")
+	await.AddFlag(cmd, &o.waitLimit, await.RolloutWait, "all services are rolled out")
+	f.BoolVar(&o.atomic, "atomic", false, "Roll back the project if any service fails")
 	f.BoolVar(&o.noCheckpoint, "no-checkpoint", false, "Take no checkpoint, even of a volume that requires one")
 	f.DurationVar(&o.checkpointTimeout, "checkpoint-timeout", defaultCheckpointTimeout,
 		"How long to wait for a checkpoint's copy")
@@ -143,7 +145,7 @@ func Command(session *cli.Session) *cobra.Command {
 	f.BoolVar(&o.rehearseOnly, "rehearse", false, "Only try the deployment on a copy of the data, without a network")
 	f.BoolVar(&o.rehearseFirst, "rehearse-first", false, "Rehearse, and deploy the same images if that succeeds")
 	f.BoolVar(&o.keep, "keep", false, "Leave the rehearsal running for an hour")
-	f.BoolVar(&o.takeOver, "take-over", false, "Move the application from Docker Compose on this machine (implies --wait 30m)")
+	f.BoolVar(&o.takeOver, "take-over", false, "Move the application from Docker Compose on this machine")
 
 	for _, other := range notWithTakeOver {
 		cmd.MarkFlagsMutuallyExclusive("take-over", other)

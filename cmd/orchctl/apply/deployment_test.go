@@ -131,8 +131,7 @@ func TestAtomicRollsBackAndSaysWhatStayed(t *testing.T) {
 	_, err := result()
 	clitest.WantError(t, err, "service web: revision 2 failed", "project shop was rolled back to deployment 1", "them: seed")
 	lines := strings.Split(err.Error(), "\n")
-	clitest.WantText(t, lines[len(lines)-2], "deployment 2 ran a migration")
-	clitest.WantText(t, lines[len(lines)-1], "--with-data", "returns to the checkpoint from")
+	clitest.WantText(t, lines[len(lines)-1], "deployment 2 ran a migration", "--with-data", "returns to the checkpoint from")
 	d, image := c.LatestDeployment(), clitest.NewestOf(c.FakeLeader, "worker").Spec.Image
 	if d.Number != 2 || image != "app:1" {
 		t.Errorf("worker has %s after deployment %+v, want app:1 after number 2", image, d)

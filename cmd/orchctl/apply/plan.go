@@ -45,6 +45,9 @@ type Result struct {
 	lostWrites     []compose.LostWrite
 }
 
+// shouldRun reports whether the service is meant to have containers after the apply.
+func (r Result) shouldRun() bool { return !r.Dropped && !r.Stopped }
+
 // plan completes the draft with what only the client knows, and with the deletions of --prune. It also
 // returns the local directories to import.
 func (a *applier) plan(file specFile, specs []appspec.Spec, volumes imageVolumes, draft draftPlans) ([]Result, []compose.LocalDirectory, error) {

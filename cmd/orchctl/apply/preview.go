@@ -104,7 +104,7 @@ func PreviewCommand(session *cli.Session) *cobra.Command {
 	f.BoolVar(&t.withData, "with-data", false, "Start new volumes with a copy of the parent's")
 	f.BoolVar(&o.importData, "import-data", false, "Copy the data in a Compose file's mounted directories into their new volumes")
 	f.BoolVar(&o.dry, "dry-run", false, "Show what would be done, and change nothing")
-	await.AddFlag(cmd, &o.waitLimit, 10*time.Minute, "the preview runs")
+	await.AddFlag(cmd, &o.waitLimit, await.RolloutWait, "the preview runs")
 	cmd.MarkFlagsMutuallyExclusive("with-data", "import-data")
 	return cmd
 }
@@ -363,7 +363,8 @@ func (a *previewTarget) cleanUpPreview() error {
 	defer cancel()
 	projects, err := a.client.Projects(ctx)
 	if err == nil && slices.ContainsFunc(projects, func(info api.ProjectInfo) bool { return info.Name == p.Project && len(info.Services) > 0 }) {
-		return fmt.Errorf("preview %s stays, so that you can run 'orchctl logs -p %s'", p.Name, p.Project)
+		return fmt.Errorf("the command has failed; preview %s stays, so that you can run 'orchctl logs -p %s'",
+			p.Name, p.Project)
 	}
 	if err == nil {
 		err = RemovePreview(ctx, a.Session, a.client, p.Parent, p.Name, a.Timeout)

@@ -27,8 +27,6 @@ const (
 	// rehearsalRenewInterval is short, because a renewal also tells whether the nodes have room.
 	rehearsalRenewInterval = 5 * time.Second
 	keptRehearsalTTL       = time.Hour
-	// defaultRehearsalWait applies without --wait.
-	defaultRehearsalWait = 30 * time.Minute
 )
 
 // rehearsalTarget is the target of --rehearse and --rehearse-first. It plans for the project like a plain apply.
@@ -308,8 +306,8 @@ func (t *rehearsalTarget) specsAfter(c change) ([]appspec.Spec, error) {
 // runServices starts first what the deployment would find running. A migration may rely on its database without
 // depends_on, and that has yet to recover from the copy.
 func (t *closedCopy) runServices(services []rehearsedService) error {
-	session, limit := *t.Session, cmp.Or(t.waitLimit, defaultRehearsalWait)
-	session.Stdout = io.Discard // scripts look there for the end of the real rollouts
+	session, limit := *t.Session, cmp.Or(t.waitLimit, await.RolloutWait) // even with --wait 0
+	session.Stdout = io.Discard                                          // scripts look there for the end of the real rollouts
 
 	awaitStatus := func(check func(rehearsedService, api.ServiceStatus) (string, error)) error {
 		fetch := (*api.Client).Status

@@ -37,7 +37,7 @@ func (a *applier) wait(specs []appspec.Spec, plans []Result) error {
 // for the same spec. A repeated apply therefore has the result of the first.
 func (a *applier) waitForRollouts(plans []Result) (watches []*await.Rollout, err error) {
 	for _, p := range plans {
-		if p.Dropped || p.Stopped || p.Revision == 0 {
+		if !p.shouldRun() || p.Revision == 0 {
 			continue
 		}
 		watches = append(watches, &await.Rollout{Service: p.Service, Revision: p.Revision, Earlier: !p.Applied,

@@ -23,7 +23,7 @@ func TestCommonCommands(t *testing.T) {
 		{"init", []string{"Created cluster c1", "orchctl join 127.0.0.1:7480"}},
 		{"join 127.0.0.1:7480", []string{"Joined cluster c1, which has 2 nodes", "orchctl node ls"}},
 		{"ps", []string{"CONTAINER", "no containers", "orchctl apply -f"}},
-		{"apply -f acts.yaml", []string{"service acts applied", "service web applied", "orchctl ps"}},
+		{"apply -f acts.yaml", []string{"service acts applied", "service web applied", "nothing is known yet"}},
 		{"scale acts 5", []string{"service acts is set to 5 replicas"}},
 		{"scale acts auto", []string{"service acts is autoscaled"}},
 		{"nodes",

@@ -72,10 +72,10 @@ func WaitForRollouts(a selection.Invocation, cmd *cobra.Command, rollouts []*awa
 	})
 }
 
-// HistoryAdvice says where to find the result of a rollout, unless the command waits for it.
+// HistoryAdvice says that the result of a rollout is unknown, unless the command waits for it.
 func HistoryAdvice(historyArgs string, wait time.Duration) string {
 	if wait != 0 {
 		return ""
 	}
-	return fmt.Sprintf("; see the result with 'orchctl history %s'", historyArgs)
+	return "; " + await.UnknownResult(historyArgs)
 }

@@ -19,9 +19,6 @@ import (
 	"orch/fsm/appspec"
 )
 
-// dataRollbackWait is the default of --wait for a rollback with data.
-const dataRollbackWait = 30 * time.Minute
-
 // projectRollback is one run of 'rollback' without a service.
 type projectRollback struct {
 	invocation
@@ -154,7 +151,7 @@ func (r projectRollback) waitUntilStored(checkpoint *api.CheckpointInfo) error {
 	})
 }
 
-// followCodeRollback reports a rollback without data, and waits for its rollouts if --wait is set.
+// followCodeRollback reports a rollback without data, and waits for its rollouts.
 func (r projectRollback) followCodeRollback(p api.ProjectRollbackPlan) error {
 	result := "rolling back project %s to deployment %d" + HistoryAdvice("-p %[1]s", r.wait)
 	if p.Idle {
@@ -166,7 +163,10 @@ func (r projectRollback) followCodeRollback(p api.ProjectRollbackPlan) error {
 	if err := await.ProjectRollback(r.cmd.Context(), r.Session, r.client, p, r.wait); err != nil || p.Idle {
 		return err
 	}
-	return r.checkNotFailed(NumberToFollow(p))
+	if err := r.checkNotFailed(NumberToFollow(p)); err != nil || r.Output == "json" {
+		return err
+	}
+	return r.PrintResult(nil, "project %s is rolled back to deployment %d", p.Project, p.To)
 }
 
 // checkNotFailed asks the history, because a rollout that failed early has been replaced by one that succeeds.

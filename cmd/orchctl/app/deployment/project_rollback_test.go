@@ -216,7 +216,7 @@ func TestProjectRollback(t *testing.T) {
 	c.Commit(fsm.UnlockProject{Project: "shop", ID: "other"})
 
 	clitest.WantOutput(t, "rollback -p shop --yes", "returns to deployment 1", "image: db:2 -> db:1", "service web stops",
-		"warning: service db: its image may have changed", "see the result with 'orchctl history -p shop'")
+		"warning: service db: its image may have changed", "the result: see 'orchctl history -p shop'")
 	clitest.WantOutput(t, "history -p shop", "rollback to 1 db,-web")
 	clitest.WantOutput(t, "rollback -p shop", "nothing changed: project shop already has the revisions of deployment 1")
 	clitest.WantRejected(t, "rollback -p shop --wait 300ms", "--wait 300ms")

@@ -28,11 +28,12 @@ func (a Commands) Rollback() *cobra.Command {
 		Use: "rollback [SERVICE…]", Short: "Roll a project or services back to an earlier version",
 		Long: `Without SERVICE, return all services of the project to the deployment in --to, or else to the latest
 successful one that differs from what runs. No migration runs, and services that were added since
-are stopped. The command shows a plan, and needs confirmation or --yes.
+are stopped. The command shows a plan, and needs confirmation or --yes. Like apply, it then waits
+until the services are rolled out and healthy, and fails if one is not.
 
 Only --with-data restores data, from the first checkpoint after that deployment. It saves the present
-data first, waits (30m by default) until the services run and the export is stored, and prints how
-to undo it. If it is interrupted, repeat it.
+data first, waits until the services run and the export is stored, and prints how to undo it. If
+it is interrupted, repeat it.
 
 With SERVICE, roll it back with a rolling update, to the revision in --to or else to the latest good
 revision that differs from the current one. A service whose volume has one writer is unavailable
@@ -56,7 +57,7 @@ services that still run an image that it leaves.`,
 	f.BoolVar(&r.withData, "with-data", false, "Also restore the project's volumes from a checkpoint (needs --to)")
 	f.StringArrayVar(&r.Volumes, "volume", nil, "With --with-data, restore only this volume (repeatable)")
 	apply.AddLockFlag(cmd, &r.lockTimeout)
-	await.AddFlag(cmd, &r.wait, 0, "the rollback has finished")
+	await.AddFlag(cmd, &r.wait, await.RolloutWait, "the rollback has finished")
 	cmd.SetFlagErrorFunc(explainRollbackTarget)
 
 	rule := selection.Rule{Args: selection.AllArgs, Changes: true, Whole: true}
@@ -67,7 +68,7 @@ services that still run an image that it leaves.`,
 				"name a project with -p", args[0])
 		case r.withData && r.To == 0:
 			return fmt.Errorf("--with-data needs --to: 'orchctl history -p %s' lists the deployments", a.Project.Name)
-		case r.withData && r.wait == 0 && f.Changed("wait"):
+		case r.withData && r.wait == 0:
 			return errors.New("--wait 0: a rollback with data always waits; expected a duration such as 30m")
 		case len(args) == 0 && r.To == 0 && f.Changed("to"):
 			return fmt.Errorf("--to 0: expected a deployment from 'orchctl history -p %s'", a.Project.Name)
@@ -76,8 +77,6 @@ services that still run an image that it leaves.`,
 		case len(args) > 0:
 			GroupChanges(cmd, fsm.CommandRollback, r.Why)
 			return a.rollBack(cmd, args, r.To, cmp.Or(r.Why, "by hand"), r.wait, r.yes)
-		case r.withData:
-			r.wait = cmp.Or(r.wait, dataRollbackWait)
 		}
 
 		r.invocation, r.cmd = a, cmd
@@ -153,8 +152,14 @@ func (a invocation) rollBack(cmd *cobra.Command, services []string, to uint64, w
 			fmt.Fprintln(a.Stderr, "warning:", r.Warning)
 		}
 
-		rollouts = append(rollouts, &await.Rollout{Service: r.Service, Revision: r.Left + 1})
-		err = a.PrintResult(r, "rolling back service %s from revision %d to revision %d%s", r.Service, r.Left, r.To, HistoryAdvice(r.Service, wait))
+		advice := HistoryAdvice(r.Service, wait)
+		if update := plans[name].Update; update != nil && update.Stopped {
+			advice = fmt.Sprintf("; it is stopped, and 'orchctl start %s' starts it", r.Service)
+		} else {
+			rollouts = append(rollouts, &await.Rollout{Service: r.Service, Revision: r.Left + 1})
+		}
+		err = a.PrintResult(r, "rolling back service %s from revision %d to revision %d%s",
+			r.Service, r.Left, r.To, advice)
 
 		switch image, others, lookupErr := servicesOnLeftImage(ctx, c, r, services); {
 		case len(others) > 0:
@@ -166,6 +171,9 @@ func (a invocation) rollBack(cmd *cobra.Command, services []string, to uint64, w
 
 		return err
 	})
+	if cli.IsOutage(err) { // a wait would be in vain
+		return err
+	}
 
 	return errors.Join(err, WaitForRollouts(a.Invocation, cmd, rollouts, wait))
 }

@@ -82,7 +82,7 @@ func (e *EnvFlags) Add(cmd *cobra.Command) {
 }
 
 func (e *EnvFlags) addWaits(cmd *cobra.Command) {
-	await.AddFlag(cmd, &e.wait, projectRestartWait, "all containers have been replaced")
+	await.AddFlag(cmd, &e.wait, await.RolloutWait, "all containers have been replaced")
 	apply.AddLockFlag(cmd, &e.lockTimeout)
 }
 
@@ -314,7 +314,7 @@ func (e *envChange) valuesAfterFailure(c *api.Client, changes []api.EnvChange) e
 		return nil
 	}
 
-	return errors.New(strings.Join(lines, "; "))
+	return errors.New("the update has not succeeded: " + strings.Join(lines, "; "))
 }
 
 func (a Commands) envList() *cobra.Command {

@@ -18,35 +18,29 @@ import (
 	"orch/fsm"
 )
 
-// projectRestartWait is the default of --wait for a whole project, whose order needs the wait.
-const projectRestartWait = 10 * time.Minute
-
 // Restart returns 'orchctl restart'.
 func (a Commands) Restart() *cobra.Command {
 	var wait time.Duration
 	var why string
 	cmd := &cobra.Command{
 		Use: "restart [SERVICE…]", Short: "Restart services or a project with a rolling update",
-		Long: `Restart a service's containers with a rolling update. A service that runs once, or has
-completed, runs again.
+		Long: `Restart a service's containers with a rolling update, and wait until it has finished. A service
+that runs once, or has completed, runs again.
 
 The service keeps its image, even if the tag now points to another. 'orchctl apply' deploys that one.
 
-Without SERVICE, the whole project is restarted, each service after those that it depends on, and
---wait defaults to 10m. Services that are stopped, run once or have completed are skipped.`,
-		Example: "  orchctl restart acts\n  orchctl restart acts --wait 5m\n  orchctl restart -p shop-staging",
+Without SERVICE, the whole project is restarted, each service after those that it depends on.
+Services that are stopped, run once or have completed are skipped.`,
+		Example: "  orchctl restart acts\n  orchctl restart acts --wait 0\n  orchctl restart -p shop-staging",
 	}
 
 	cmd.Flags().StringVar(&why, "why", "", "Reason to record in the history")
-	await.AddFlag(cmd, &wait, 0, "all containers have been replaced")
+	await.AddFlag(cmd, &wait, await.RolloutWait, "all containers have been replaced")
 
 	rule := selection.Rule{Args: selection.AllArgs, Changes: true, Whole: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		stages, err := a.StagesOf(cmd, args, "Restart")
 		if err == nil && len(args) == 0 {
-			if !cmd.Flags().Changed("wait") {
-				wait = projectRestartWait
-			}
 			stages, err = a.onlyRunning(cmd, stages)
 		}
 		if err != nil {

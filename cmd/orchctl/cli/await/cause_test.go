@@ -86,7 +86,7 @@ func TestWaitShowsTheOutputOfAFailedBeforeOnce(t *testing.T) {
 	}
 	stderr, err := failUpdate(t, fsm.NewestLevel, failBefore,
 		failWeb("the before command failed: exit code 3: no such column"))
-	clitest.WantError(t, err, "revision 2 failed: the before command failed: exit code 3 it is rolled back")
+	clitest.WantError(t, err, "revision 2 failed: the before command failed: exit code 3 the update of web has failed")
 	if strings.Count(stderr, "  web/before | no such column\n") != 1 {
 		t.Errorf("stderr = %q, want the command's output once", stderr)
 	}

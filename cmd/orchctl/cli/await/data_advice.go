@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
@@ -24,7 +23,7 @@ func WithDataAdvice(ctx context.Context, session *cli.Session, c *api.Client, er
 			},
 			func(list []api.DeploymentInfo) (string, error) {
 				if len(list) > 0 && list[0].DataAdvice != "" {
-					err = fmt.Errorf("%w\n%s", err, strings.ReplaceAll(list[0].DataAdvice, "; ", ";\n"))
+					err = fmt.Errorf("%w\n%s", err, list[0].DataAdvice)
 				}
 				return "", nil
 			})

@@ -33,8 +33,11 @@ type progressLine struct {
 type progressState struct {
 	trouble  api.State // of a container, unless it starts or stops as planned
 	code     fsm.CauseCode
-	updated  int    // new containers that are healthy
 	obstacle string // a text that the cluster has no fields for, from withoutMeasures
+
+	// step is what the container with that number does as planned: it starts, stays healthy or stops.
+	step      api.State
+	container int
 }
 
 var measureRE = regexp.MustCompile(`\b(\d+(\.\d+)?(%| ?[KMGT]i?B\b|B\b|ms|[smhd]))+`)

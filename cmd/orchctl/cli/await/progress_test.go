@@ -50,16 +50,21 @@ func TestLogHasOneLineForACrashLoop(t *testing.T) {
 	})
 }
 
-func TestLogHasTwoLinesForAnUpdateOfTwoContainers(t *testing.T) {
+func TestLogHasALineForEachStepOfAnUpdate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		got := logOf(30, func(second int, old, fresh api.Row) []api.Row {
-			starting, stopping := fresh, old
+		got := logOf(25, func(second int, old, fresh api.Row) []api.Row {
+			starting, steady, stopping := fresh, fresh, old
 			starting.Status, starting.State = false, api.StateStarting
-			stopping.Status, stopping.State = false, api.StateStopping
-			return [][]api.Row{{old, old, starting}, {old, old, fresh}, {stopping, old, fresh}, {starting, old, fresh},
-				{fresh, stopping, fresh}, {fresh, fresh, fresh}}[second/5]
+			steady.SteadyInMS = int64(14_500 - 1000*second)
+			stopping.Status, stopping.State, stopping.Phase = false, api.StateStopping, fsm.Draining
+			replacement := starting
+			replacement.Number = old.Number
+			steps := [][]api.Row{{old, starting}, {old, steady}, {old, steady}, {stopping, fresh}, {replacement, fresh}}
+			return steps[second/5]
 		})
-		want := "service web: web/3 on n1 is starting\nservice web: 1 of 2 containers updated and healthy\n"
+		want := "service web: web/3 on n1 is starting\n" +
+			"service web: web/3 on n1 must stay healthy for another 10s (rollout.steady)\n" +
+			"service web: web/1 on n1 is draining\nservice web: web/1 on n1 is starting\n"
 		if got != want {
 			t.Errorf("log = %q, want %q", got, want)
 		}

@@ -29,7 +29,7 @@ func ProjectRollback(ctx context.Context, session *cli.Session, c *api.Client, p
 			if i := slices.IndexFunc(p.Services, func(s api.RollbackPlan) bool { return s.Service == name }); i >= 0 {
 				rollout.Revision, rollout.Earlier = p.Services[i].Left+1, false
 			} else {
-				rollout.crashes = crashWatch{}
+				rollout.allStable = true
 			}
 
 			if s.Project == p.Project && !s.Stopped && !s.Removing && !s.RunOnce {
@@ -59,9 +59,15 @@ func (w crashWatch) isCrashing(s watchedService) (crashing bool) {
 		if !row.Status || w[key].IsZero() {
 			w[key] = time.Now()
 		}
-		if row.State == api.StateCrashing && time.Since(w[key]) < recoverySteady {
+		if row.State == api.StateCrashing && !w.isStable(row) {
 			crashing = true
 		}
 	}
 	return crashing
+}
+
+// isStable reports whether a container that isCrashing has seen is healthy, and not just between two crashes.
+func (w crashWatch) isStable(row api.Row) bool {
+	hasRecovered := time.Since(w[rowGeneration{row.Number, row.Generation}]) >= recoverySteady
+	return row.Status && (row.State != api.StateCrashing || hasRecovered)
 }

@@ -15,6 +15,14 @@ import (
 	"orch/fsm/appspec"
 )
 
+// RolloutWait is how long a command waits by default for the rollouts that it starts.
+const RolloutWait = 30 * time.Minute
+
+// UnknownResult ends the output of a command that has started a rollout, and does not wait for it.
+func UnknownResult(historyArgs string) string {
+	return fmt.Sprintf("nothing is known yet about the result: see 'orchctl history %s'", historyArgs)
+}
+
 // Rollout follows one revision of a service.
 type Rollout struct {
 	Service  string
@@ -25,7 +33,7 @@ type Rollout struct {
 	Revived bool
 	// Temporary is set for a service that is removed afterwards, so that no command can be suggested for it.
 	Temporary bool
-	// Atomic is set if a timeout is followed by a rollback.
+	// Atomic is set if an error is followed by a rollback.
 	Atomic bool
 
 	history  []api.RevisionInfo // newest first; nil if the service is gone
@@ -33,7 +41,11 @@ type Rollout struct {
 	finished bool
 	state    progressState
 	cause    failureCause
-	crashes  crashWatch // set if the service must not be crashing, whatever its revision's outcome
+	crashes  crashWatch
+	stuck    stuckTimer
+	failures failureWatch
+	// allStable is set if no container may be crashing. Otherwise, a revision that is good needs one that is not.
+	allStable bool
 }
 
 // Finished reports whether Revisions has said that the rollout finished.
@@ -58,7 +70,7 @@ func (w *Rollout) FinishedUpdate() (api.RevisionInfo, bool) {
 	return api.RevisionInfo{}, false
 }
 
-// Revisions waits until every revision is rolled out. It fails as soon as one cannot be.
+// Revisions waits until every revision is rolled out. It fails as soon as one has failed, or is stuck.
 func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches []*Rollout, limit time.Duration) error {
 	if len(watches) == 0 {
 		return nil
@@ -113,7 +125,7 @@ func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches
 
 		return pending[0].text, nil
 	})
-	if errors.Is(err, ErrTimedOut) && watches[0].crashes != nil && pending[0].state.trouble == api.StateCrashing {
+	if errors.Is(err, ErrTimedOut) && watches[0].allStable && pending[0].state.trouble == api.StateCrashing {
 		return fmt.Errorf("service %s is still crashing after --wait %s (%s); see 'orchctl logs %[1]s --previous'",
 			watches[0].Service, appspec.FormatDuration(limit), pending[0].text)
 	}
@@ -154,23 +166,21 @@ func checkRollout(ctx context.Context, session *cli.Session, c *api.Client, w *R
 	}
 
 	r := w.history[i]
-	down := s.status.Desired > 0 && !slices.ContainsFunc(s.rows, func(row api.Row) bool { return row.Status })
-	if w.crashes != nil && w.crashes.isCrashing(s) {
-		down = true
-	}
+	down := w.isDown(s)
 	if r.Outcome != fsm.Good || down {
 		r.Reason = w.showCause(ctx, session, c, r, s)
 	}
 
 	switch {
 	case r.Blocked:
-		return "", fmt.Errorf("revision %d is %s", r.Revision, r.Waiting)
+		return "", fmt.Errorf("revision %d is %s%s", r.Revision, r.Waiting, w.outlook(r))
 	case r.RunFailed:
-		return "", w.failure(r.Reason, "see 'orchctl logs %s', then apply a fix or run 'orchctl restart %[1]s'")
+		return "", w.failure(r.Reason,
+			"the run of %s has failed; see 'orchctl logs %[1]s', then apply a fix or run 'orchctl restart %[1]s'")
 	case r.Outcome == fsm.Rolling, r.Outcome == fsm.Good && down, w.recovers(s):
 		w.rolling = true
 		pending, w.state = s.rolloutProgress(r)
-		return pending, nil
+		return pending, w.checkStuck(s, r)
 	case r.Outcome == fsm.Good && w.Earlier && !w.rolling:
 		return "", nil // the plan has said that nothing changes
 	}
@@ -179,7 +189,18 @@ func checkRollout(ctx context.Context, session *cli.Session, c *api.Client, w *R
 	return "", w.reportOutcome(session, r)
 }
 
-// failure returns an error with a line of advice, in which %s is the service.
+// isDown reports whether the service lacks a container that serves. One that is healthy between two crashes does not.
+func (w *Rollout) isDown(s watchedService) bool {
+	if w.crashes == nil {
+		w.crashes = crashWatch{}
+	}
+	if w.crashes.isCrashing(s) && w.allStable {
+		return true
+	}
+	return s.status.Desired > 0 && !slices.ContainsFunc(s.rows, w.crashes.isStable)
+}
+
+// failure returns an error with a last line, in which %s is the service. A user may read only that line.
 func (w *Rollout) failure(reason, advice string) error {
 	if w.Temporary {
 		return errors.New(reason)
@@ -214,9 +235,10 @@ func (w *Rollout) reportOutcome(session *cli.Session, r api.RevisionInfo) error 
 		if r.Outcome == fsm.Replaced {
 			outcome = "was replaced"
 		}
-		advice := "run 'orchctl history %s' to see the current revision"
+		advice := "the rollout of %s has not succeeded; run 'orchctl history %[1]s' to see the current revision"
 		if next := w.history[0]; next.Revision == r.Revision+1 && next.From != 0 {
-			advice = fmt.Sprintf("it is rolled back to revision %d; see 'orchctl history %%s'", next.From)
+			advice = fmt.Sprintf("the update of %%s has failed, and it is rolled back to revision %d; "+
+				"see 'orchctl history %%[1]s'", next.From)
 		}
 		return w.failure(fmt.Sprintf("revision %d %s: %s", r.Revision, outcome, r.Reason), advice)
 	case r.Completed:
@@ -228,7 +250,7 @@ func (w *Rollout) reportOutcome(session *cli.Session, r api.RevisionInfo) error 
 	return nil
 }
 
-// printResponses prints the responses of a rollout that has ended, for apply --wait.
+// printResponses prints the responses of a rollout that has ended.
 func printResponses(w io.Writer, service string, r api.RolloutResponses) {
 	if r.New.Requests > 0 {
 		fmt.Fprintf(w, "service %s: new: %s; old: %s\n", service, cli.DescribeResponses(r.New),

@@ -60,18 +60,21 @@ func (s watchedService) rolloutProgress(r api.RevisionInfo) (string, progressSta
 	if r.Waiting != "" {
 		return r.Waiting, progressState{code: fsm.CauseDependency, obstacle: r.Waiting}
 	}
+
 	text, state := s.progressWithState()
-	isPending := func(row api.Row) bool { return !row.Status || !runsRevision(row, r) }
-	if state == (progressState{}) && len(s.rows) >= max(1, s.status.Desired) && !slices.ContainsFunc(s.rows, isPending) {
-		text = "its new containers are healthy, and must stay so for rollout.steady"
+	if state != (progressState{}) || len(s.rows) == 0 {
+		return text, state
 	}
-	for _, row := range s.rows {
-		// The last container is followed by the end of the rollout, which has a line of its own.
-		if row.Status && runsRevision(row, r) && state == (progressState{updated: state.updated}) {
-			state.updated = min(state.updated+1, s.status.Desired-1)
-		}
+
+	row := slices.MaxFunc(s.rows, func(a, b api.Row) int { return cmp.Compare(a.SteadyInMS, b.SteadyInMS) })
+	if row.SteadyInMS == 0 {
+		return text, state
 	}
-	return text, state
+
+	left := (time.Duration(row.SteadyInMS)*time.Millisecond + time.Second - 1).Truncate(time.Second)
+	text = fmt.Sprintf("%s/%d on %s must stay healthy for another %s (rollout.steady)",
+		row.Service, row.Number, row.Node, appspec.FormatDuration(left))
+	return text, progressState{step: api.StateHealthy, container: row.Number}
 }
 
 // progress describes what keeps a service from being healthy and up to date.
@@ -92,10 +95,17 @@ func (s watchedService) progressWithState() (string, progressState) {
 	}
 	if i >= 0 {
 		row := s.rows[i]
-		if isStarting(row) || row.State == api.StateStopping || row.State == api.StateStopped {
-			return describeRow(row), progressState{}
+		if isStarting(row) {
+			return describeRow(row), progressState{step: api.StateStarting, container: row.Number}
+		}
+		if row.State == api.StateStopping || row.State == api.StateStopped {
+			return describeRow(row), progressState{step: api.StateStopping, container: row.Number}
 		}
 		return describeRow(row), progressState{trouble: row.State, code: row.Code}
+	}
+
+	if s.status.Stuck != "" {
+		return s.status.Stuck, progressState{obstacle: withoutMeasures(s.status.Stuck)}
 	}
 
 	for _, p := range s.cluster.Status.Pending {

@@ -65,6 +65,7 @@ const StartSteady = 2 * time.Second
 type startWatch struct {
 	generations  map[int]uint64 // the first one that was seen of each container
 	healthySince map[rowGeneration]time.Time
+	stuck        stuckTimer
 	completed    bool
 }
 
@@ -113,9 +114,12 @@ func (w *startWatch) check(s watchedService) (pending string, err error) {
 	}
 
 	blocked := slices.IndexFunc(impaired, func(i api.Impairment) bool { return i.What == "dependency" && i.Subject == s.name })
+	isStuck := w.stuck.expired(s.stuckReason() != "")
 	switch {
 	case pending != "":
 		return pending, nil
+	case isStuck:
+		return "", fmt.Errorf("%s; the cluster starts it once that is solved", s.stuckReason())
 	case scheduled > 0 && crashing == scheduled:
 		return "", fmt.Errorf("it keeps crashing, and is still being restarted (%s); see 'orchctl logs %s --previous'", s.progress(), s.name)
 	case scheduled == 0 && blocked >= 0 && !slices.ContainsFunc(s.rows, func(row api.Row) bool {

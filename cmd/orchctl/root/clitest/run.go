@@ -11,6 +11,7 @@ import (
 	"context"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -19,9 +20,35 @@ import (
 	"orch/cmd/orchctl/root"
 )
 
-// Execute runs one command line, as main does.
+// Execute is ExecuteAsTyped, but adds --wait=0 to an apply, a rollback or a restart that has none of waitFlags.
+// A fake node has no control loop, so a rollout ends only when the test ends it.
 func Execute(ctx context.Context, args []string, stdout, stderr io.Writer) error {
+	return ExecuteAsTyped(ctx, withoutWait(args), stdout, stderr)
+}
+
+// ExecuteAsTyped runs one command line, as main does.
+func ExecuteAsTyped(ctx context.Context, args []string, stdout, stderr io.Writer) error {
 	return root.Run(ctx, "", args, stdout, stderr)
+}
+
+// waitFlags choose the wait of a command, or cannot do without one.
+var waitFlags = []string{"--wait", "--atomic", "--take-over", "--with-data"}
+
+func withoutWait(args []string) []string {
+	i := 0
+	for i < len(args) && strings.HasPrefix(args[i], "-") { // a global flag and its value
+		i += 2
+	}
+
+	startsRollout := i < len(args) && slices.Contains([]string{"apply", "rollback", "restart"}, args[i])
+	hasWaitFlag := slices.ContainsFunc(args, func(arg string) bool {
+		name, _, _ := strings.Cut(arg, "=")
+		return slices.Contains(waitFlags, name)
+	})
+	if !startsRollout || hasWaitFlag {
+		return args
+	}
+	return slices.Insert(slices.Clone(args), i+1, "--wait=0")
 }
 
 // Tree returns the command tree, for a test that inspects it or sets its input.
