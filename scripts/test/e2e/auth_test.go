@@ -434,7 +434,7 @@ func TestSecretsDoNotLeak(t *testing.T) {
 	}
 	// The same value is not a change and a different one is. Neither is printed.
 	same, err := n1.Ctl(ctx, "apply", "--yes", "--wait", "0", "-f", filepath.Join(c.Dir, "acts.yaml"))
-	if err != nil || !strings.Contains(same, "othing") {
+	if err != nil || !strings.Contains(same, "nothing changes") {
 		t.Errorf("same value: %v, %s", err, same)
 	}
 	path, err := c.WriteSpec("other", withSecret(actsSpec(2, 2), secretValue+"-2"))
