@@ -30,7 +30,7 @@ func TestServiceWithoutContainersShowsWhy(t *testing.T) {
 	}
 }
 
-func TestOnlyAHealthyContainerOfANewBuildCountsDownSteady(t *testing.T) {
+func TestSteadyCountsDownOnlyForHealthyNewContainers(t *testing.T) {
 	good := fsm.Revision{Number: 1, Build: 1, Outcome: fsm.Good}
 	for name, c := range map[string]struct {
 		newestBuild, build uint64

@@ -197,9 +197,9 @@ func TestApplyWaitReportsRolloutOutcome(t *testing.T) {
 	done := make(chan struct{})
 	go func() { defer close(done); end(2, fsm.Good); end(3, fsm.Failed) }()
 	out := clitest.MustRun(t, "apply", "-f", "two.yaml", "--yes", "--wait", "30s")
-	if want := "acts:2\nservice acts: the rollout of revision 2 finished\n" +
-		"service acts is live at http://10.0.0.1\n"; !strings.HasSuffix(out, want) {
-		t.Errorf("good rollout: output = %q, want it to end with %q", out, want)
+	if want := "\nservice acts: the rollout of revision 2 finished\n" +
+		"service acts is live at http://10.0.0.1\n"; !strings.HasSuffix(out, want) || strings.Contains(out, "applied") {
+		t.Errorf("good rollout: output = %q, want no other result than %q", out, want)
 	}
 	if _, err := clitest.Run(t, "apply", "-f", "one.yaml", "--yes", "--wait", "30s"); err == nil || !strings.Contains(err.Error(), "revision 3 failed: exit code 1") {
 		t.Errorf("failed rollout: error = %v, want its reason", err)
