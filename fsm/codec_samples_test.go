@@ -259,6 +259,7 @@ func samples() map[string]Command {
 		maps.Copy(all, more)
 	}
 	maps.Copy(all, restoreOriginSamples())
+	maps.Copy(all, failedExitSamples())
 	maps.Copy(all, keptEnvSamples())
 	maps.Copy(all, originalNameSamples())
 	maps.Copy(all, resilienceSamples())

@@ -237,6 +237,7 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 	snapshots["snapshot-level-18-previews"] = previewSnapshot()
 	snapshots["snapshot-level-19-listed-preview"] = listedPreviewSnapshot()
 	snapshots["snapshot-level-20-removed-image"] = removedImageSnapshot()
+	snapshots["snapshot-level-23-down-container"] = downContainerSnapshot()
 	snapshots["snapshot-level-19-rehearsal"] = rehearsalSnapshot()
 	snapshots["snapshot-level-20-opened-backup"] = openedBackupSnapshot()
 	snapshots["snapshot-level-23-original-names"] = originalNameSnapshot()

@@ -83,6 +83,8 @@ type Container struct {
 	WasHealthy bool `json:"was_healthy,omitempty" level:"18"`
 	// Restarts is reset when the row is replaced as planned, as in a rolling update.
 	Restarts Restarts `json:"restarts,omitzero" level:"18"`
+	// Retries counts the restarts that on-failure:N limits. It is reset with Restarts.
+	Retries int `json:"retries,omitempty" level:"23"`
 
 	// PassedChecksOf is the last revision whose changed health check the row has passed; see CheckTrial.
 	// TrialFailure is how this generation first failed a check that is on trial.
@@ -249,6 +251,9 @@ func (s *State) ExpectsContainer(sv Service) bool {
 		placed = placed || row.Desired == Running || row.NextNode != "" || row.Paused
 	}
 
+	if sv.HasDownContainer() {
+		return expected
+	}
 	if s.isWaking(sv) {
 		return true
 	}

@@ -98,6 +98,9 @@ type Observe struct {
 	Fingerprint string `json:"fingerprint,omitempty" level:"4"`
 	// Completed means that the container exited with code 0 by itself; see Spec.MayComplete.
 	Completed bool `json:"completed,omitempty" level:"13"`
+	// Failed means that it has exited otherwise, and that neither orch nor a restart of its machine or engine was
+	// the cause. It is only reported if the spec LimitsRestarts.
+	Failed bool `json:"failed,omitempty" level:"23"`
 }
 
 func (Place) Kind() Kind     { return KindPlace }
@@ -467,7 +470,7 @@ func (o Observe) apply(d *draft) (any, error) {
 		d.addRowEvent("port-taken", r, o.Code, o.Reason)
 	}
 
-	if o.Phase != Stopped || have.Observed == Stopped || d.finishRow(*r, o) {
+	if o.Phase != Stopped || have.Observed == Stopped || d.finishRow(*r, o) || d.countFailedExit(r, o) {
 		return nil, nil
 	}
 

@@ -202,7 +202,7 @@ func (d Deployment) isSuccessful() bool {
 
 // IsOneTime reports whether the service runs to completion, as a migration does.
 func (sv Service) IsOneTime() bool {
-	return sv.Spec.RunOnce || (sv.Spec.MayComplete() && len(sv.Finished) > 0)
+	return sv.Spec.RunOnce || (sv.Spec.MayComplete() && sv.hasFinishedRun())
 }
 
 // checkHistories checks that the histories are sorted and bounded, and that an unfinished rollback is the

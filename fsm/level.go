@@ -90,6 +90,9 @@ func newerLevelError(err error, level int) error {
 // requires it.
 func RequiredLevel(c Command) (level int, key string) {
 	level, key = highestLevel(reflect.ValueOf(c), formats[c.Kind()].leveled, "")
+	if put, ok := c.(PutService); ok && level < SafeDefaultsLevel && put.Spec.LimitsRestarts() {
+		return SafeDefaultsLevel, "spec.restart: " + put.Spec.Restart
+	}
 	if put, ok := c.(PutService); ok && level < ExplicitSettingsLevel && put.Spec.Rollout.Order == appspec.StartFirst {
 		return ExplicitSettingsLevel, "spec.rollout.order: " + appspec.StartFirst
 	}

@@ -217,6 +217,9 @@ func TestRequiredLevel(t *testing.T) {
 		if samples()[name] == Command(firstResponseSample()) {
 			want.level, want.key = 22, "first_response"
 		}
+		if _, hasFailed := failedExitSamples()[name]; hasFailed {
+			want.level, want.key = 23, "failed"
+		}
 		if _, hasCode := causeSamples()[name]; hasCode {
 			want.level, want.key = 19, "code"
 		}

@@ -435,7 +435,7 @@ func (s *State) wakeDependencies(sv Service) []string {
 		condition, _ := sv.Spec.DependencyOn(name)
 		other, exists := s.Service(name)
 		meantToRun := exists && !other.Stopped && !other.Removing
-		willComeUp := meantToRun && other.Newest().Outcome == Good && !other.Completed()
+		willComeUp := meantToRun && other.Newest().Outcome == Good && !other.Completed() && !other.HasDownContainer()
 		if !willComeUp || condition == appspec.ConditionCompleted {
 			return false
 		}

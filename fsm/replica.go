@@ -42,7 +42,8 @@ func (s *State) ReplicaVolume(spec appspec.Spec, number int) (VolumeRecord, bool
 // have one.
 func (s *State) replicaNumbers(sv Service) (numbers []int) {
 	for number := 1; number <= sv.Decision.Desired; number++ {
-		if !slices.ContainsFunc(sv.FinishedContainers(), func(f FinishedContainer) bool { return f.Number == number }) {
+		isDone := func(f FinishedContainer) bool { return f.Number == number && !f.StaysDown }
+		if !slices.ContainsFunc(sv.FinishedContainers(), isDone) {
 			numbers = append(numbers, number)
 		}
 	}

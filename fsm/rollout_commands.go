@@ -221,6 +221,10 @@ func (d *draft) rollBack(s *Service, b RollBack, to Revision) {
 
 	s.Index = d.index
 	build, beforeFrom := s.rollbackBuild(to, spec)
+	if !b.Failed {
+		s.forgetDownContainers(build)
+	}
+
 	marks := to.Marks
 	marks.AllowsWorker = marks.AllowsWorker || newest.Marks.AllowsWorker // to may be older than that mark
 	d.addRevision(s, Revision{Number: newest.Number + 1, Build: build, BeforeFrom: beforeFrom, Spec: spec,
@@ -366,6 +370,7 @@ func (d *draft) handleRowStopped(r *Container) {
 	r.Proven = false
 	r.Failures = 0
 	r.Restarts = Restarts{}
+	r.Retries = 0
 
 	reason := fmt.Sprintf("revision %d", next.Number)
 	if node != r.Node {

@@ -154,7 +154,8 @@ func (p PutService) put(d *draft) (any, error) {
 
 	old := d.Services[i]
 	same := appspec.SameSpec(old.Spec, p.Spec) && !old.Newest().Retagged(p.Spec, p.image()) && (p.Restart == "" || old.hasRestart(p.Restart))
-	same = same && !d.StoppedByRollback(old)
+	reruns := old.AwaitsRerun() && p.Restart == "" // an unchanged spec with Restart is a repeated request
+	same = same && !d.StoppedByRollback(old) && !reruns
 	if p.IfAbsent {
 		return nil, nil
 	}
@@ -194,6 +195,7 @@ func (p PutService) put(d *draft) (any, error) {
 	if !same {
 		r := d.withBeforeFrom(old, p.newRevision(old.Newest()))
 		r.TookKeptEnv = d.AtLevel() >= IntegrityLevel && !p.Shadowed && !appspec.SameEnvSet(old.Spec, p.Spec)
+		s.forgetDownContainers(r.Build)
 		d.addRevision(s, r)
 	}
 
@@ -250,6 +252,10 @@ func (ss StopService) stopOrStart(d *draft) (any, error) {
 	}
 
 	s, err := d.editService(ss.Service)
+	if err == nil && !ss.Stopped && !s.Removing {
+		d.startDownContainers(s)
+	}
+
 	switch {
 	case err != nil || s.Stopped == ss.Stopped:
 		return nil, err

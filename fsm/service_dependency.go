@@ -161,7 +161,7 @@ func (s *State) dependencyObstacle(dependent, name, condition string, visited ma
 		return fmt.Sprintf("it is stopped: run 'orchctl start %s', or remove it from depends_on", name)
 	case condition == appspec.ConditionCompleted && !sv.Spec.MayComplete():
 		return "it no longer runs once: change the condition in depends_on"
-	case sv.Newest().Outcome == Failed:
+	case sv.Newest().Outcome == Failed, sv.HasDownContainer():
 		return fmt.Sprintf("it has failed: see 'orchctl logs %s', then apply a fix or run 'orchctl restart %[1]s'", name)
 	case s.AwaitsDependency(sv) && s.dependencyPath(name, dependent, map[string]bool{}) != nil: // a rollback can close a cycle
 		return fmt.Sprintf("it depends on %s in turn: remove one of these dependencies", dependent)
@@ -203,7 +203,7 @@ func (s *State) dependencyFailed(name string, visited map[string]bool) bool {
 	crashes := func(row Container) bool {
 		return row.Build == sv.Newest().Build && !row.Status && row.Failures >= dependencyFailures
 	}
-	if sv.Newest().Outcome == Failed || slices.ContainsFunc(s.rows(name), crashes) {
+	if sv.Newest().Outcome == Failed || sv.HasDownContainer() || slices.ContainsFunc(s.rows(name), crashes) {
 		return true
 	}
 

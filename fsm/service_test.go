@@ -271,7 +271,7 @@ func TestInvalidLifecycleKeysAreRefused(t *testing.T) {
 		{on("old", appspec.ConditionStarted), "depends_on.old: no such service"},
 		{on("api", appspec.ConditionCompleted), "api never completes"},
 		{on("api", appspec.ConditionHealthy), "dependency cycle web -> api -> db -> web"},
-		{appspec.Spec{Restart: "no"}, "require run_once: true"},
+		{appspec.Spec{Restart: "on-failure:0"}, `restart: expected "always"`},
 		{appspec.Spec{RunOnce: true, Restart: "always"}, `restart: expected "no"`},
 		{appspec.Spec{RunOnce: true, Restart: "on-failure:0"}, `restart: expected "no"`},
 		{appspec.Spec{RunOnce: true, Restart: "3"}, `restart: expected "no"`},

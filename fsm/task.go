@@ -152,7 +152,8 @@ func (s *State) revisionToRevive(sv Service) (Revision, bool) {
 // that has failed or was removed.
 func (s *State) awaitsInVain(sv Service, visited map[string]bool) bool {
 	visited[sv.Name] = true
-	return sv.Newest().Outcome == Failed || slices.ContainsFunc(s.unmetDependencies(sv), func(name string) bool {
+	hasFailed := sv.Newest().Outcome == Failed || sv.HasDownContainer()
+	return hasFailed || slices.ContainsFunc(s.unmetDependencies(sv), func(name string) bool {
 		other, exists := s.Service(name)
 		if !exists || other.Removing {
 			return true
@@ -196,6 +197,8 @@ type FinishedContainer struct {
 	Failed     bool   `json:"failed,omitempty"`
 	Reason     string `json:"reason,omitempty"`
 	At         int64  `json:"at"` // timestamp, ms
+	// StaysDown is set, with Failed, if its service does not run once; see DownContainers.
+	StaysDown bool `json:"stays_down,omitempty" level:"23"`
 }
 
 // FinishedContainers returns the containers of the newest build that are not restarted.
@@ -270,7 +273,7 @@ func (d *draft) finishRow(r Container, o Observe) bool {
 // serverAfter is how long (ms) a container with a port must have been healthy to count as a server.
 const serverAfter = 10 * 60 * 1000
 
-// isServer reports whether a row is restarted although it has exited with code 0 by itself. A server
+// isServer reports whether a row has failed although it has exited with code 0 by itself. A server
 // does that on a signal that its node cannot see, such as systemd's at a shutdown. An update of a
 // server that exits has failed, and must not replace it.
 func (s *State) isServer(sv Service, row Container) bool {
@@ -284,7 +287,7 @@ func (s *State) isServer(sv Service, row Container) bool {
 	if s.AtLevel() >= ProjectLevel && turnedUnhealthy && ranLong && sv.SpecOf(row).ExpectsConnections() {
 		return true // it has closed its port some time before it exited
 	}
-	if row.Build != sv.Newest().Build || len(sv.Finished) > 0 || sv.BuildWasGood(row.Build) {
+	if row.Build != sv.Newest().Build || sv.hasFinishedRun() || sv.BuildWasGood(row.Build) {
 		return false
 	}
 	last, ok := sv.LastGood()

@@ -53,6 +53,8 @@ type RevisionProgress struct {
 	Completed bool `json:"completed,omitempty"`
 	// RunFailed is set if the service runs once and has failed.
 	RunFailed bool `json:"run_failed,omitempty"`
+	// Exited describes a container of the newest revision that has failed, and that its restart policy leaves down.
+	Exited string `json:"exited,omitempty"`
 	// BeforeFailed is set if the service's latest before command has failed it, even if it is rolled back since.
 	BeforeFailed bool `json:"before_failed,omitempty"`
 	// Waiting says which dependencies it waits for. Blocked is set if the user has to act.

@@ -106,7 +106,7 @@ const (
 	StateUnplaced  State = "unplaced"  // no node can take a container
 	StateStopped   State = "stopped"
 	StateCompleted State = "completed"
-	StateFailed    State = "failed" // a run or a before command has failed, and is not retried
+	StateFailed    State = "failed" // a container or a before command has failed, and is not retried
 )
 
 // The states that only services have.
@@ -280,13 +280,18 @@ func LifecycleReason(v *fsm.State, sv fsm.Service) string {
 // ServiceDownImpairment is the Impairment.What of a service that should run and has no healthy container.
 const ServiceDownImpairment = "service down"
 
+// DescribeFailure says where and how a container has failed that is not retried.
+func DescribeFailure(service string, f fsm.FinishedContainer) string {
+	return fmt.Sprintf("%s/%d failed on %s: %s", service, f.Number, f.Node, DisplayRowReason(f.Reason))
+}
+
 // LifecycleImpairments reports the services that stay as they are until the user acts: those whose
 // run has failed, and those that wait for a dependency in vain.
 func LifecycleImpairments(v *fsm.State) (out []Impairment) {
 	for _, sv := range v.Services {
 		if f, failed := sv.FailedRun(); failed && !sv.Removing && !sv.Stopped {
 			out = append(out, Impairment{What: "service", Subject: sv.Name, Since: time.UnixMilli(f.At),
-				Reason:  fmt.Sprintf("%s/%d failed on %s: %s", sv.Name, f.Number, f.Node, DisplayRowReason(f.Reason)),
+				Reason:  DescribeFailure(sv.Name, f),
 				Meaning: "it is not retried; " + rerunAdvice(sv.Name)})
 		}
 		if wait, blocked := v.DependencyWait(sv); blocked {

@@ -41,7 +41,7 @@ func (s *replicaSet) mayReplaceFailing(v *fsm.State, row fsm.Container) bool {
 	if row.Health() != fsm.RowFailingRequests || row.Desired != fsm.Running {
 		return false
 	}
-	if s.stopFirst || v.Degraded(row) {
+	if s.stopFirst || v.Degraded(row) || s.service.SpecOf(row).LimitsRestarts() {
 		return false
 	}
 

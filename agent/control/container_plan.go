@@ -182,6 +182,7 @@ func (s replicaSet) planLastGoodPlacements(p *scheduler) (plan []Action) {
 	}
 
 	missing := min(s.wanted, good.Spec.Scale.Max) // it may not be made for more containers
+	missing -= len(s.service.DownContainers(good.Build))
 	for _, row := range s.kept {
 		if !row.StandIn || row.Build == good.Build {
 			missing--

@@ -64,6 +64,8 @@ type replicaSet struct {
 	paused      bool
 	// finished counts the containers that are not restarted. They are not included in wanted.
 	finished int
+	// halted is true if no more rows get the newest build; see haltsUpdate.
+	halted bool
 	// runStopping is true while a container that must not overlap with the next one is being stopped.
 	runStopping bool
 	// leaving counts the rows that are being removed.
@@ -113,6 +115,9 @@ func splitRows(v *fsm.State, sv fsm.Service) replicaSet {
 		s.runStopping = s.runStopping || sv.Spec.RunOnce || soleRowStopsFirst
 	}
 
+	s.halted = haltsUpdate(sv, rows)
+	s.preferRunningRows(rows)
+
 	// Scaling down must not leave only finished containers, if that stops one that still serves.
 	if s.wanted == 0 && s.finished > 0 && len(sv.FinishedContainers()) < sv.Spec.Scale.Max &&
 		slices.ContainsFunc(rows, func(row fsm.Container) bool { return row.Build == sv.Newest().Build }) {
@@ -153,7 +158,7 @@ func replicaSetOf(v *fsm.State, sv fsm.Service, moves optionalMoves, now int64) 
 			return false
 		}
 
-		canUpdate := row.Build != newest && s.pull.waitReason == ""
+		canUpdate := row.Build != newest && s.pull.waitReason == "" && !s.halted
 		if canUpdate || hasStaleVolume(v, row) || moves.rebalance.matches(row) {
 			return true
 		}
@@ -172,7 +177,8 @@ func replicaSetOf(v *fsm.State, sv fsm.Service, moves optionalMoves, now int64) 
 			s.notServing++
 		}
 
-		s.triesFreshRow = s.triesFreshRow || health.NeedsStandIn(row, now)
+		isHealed := !sv.SpecOf(row).LimitsRestarts()
+		s.triesFreshRow = s.triesFreshRow || (isHealed && health.NeedsStandIn(row, now))
 		if row.NextNode != "" && row.Recovering { // it would be back before a stand-in
 			continue
 		}
@@ -186,7 +192,7 @@ func replicaSetOf(v *fsm.State, sv fsm.Service, moves optionalMoves, now int64) 
 		}
 		if needsReplacement(row) {
 			s.outdated = append(s.outdated, row)
-		} else if row.Health() == fsm.RowUnresponsive {
+		} else if isHealed && row.Health() == fsm.RowUnresponsive {
 			s.unresponsive++
 		}
 		if !row.Status && !needsReplacement(row) && !s.mayRecover(row, now) {
@@ -302,7 +308,7 @@ func compareBool(a, b bool) int {
 // is unresponsive, up to rollout.parallel. During replacements, rows that are not expected to
 // recover get stand-ins too. Otherwise one crash-looping container would block all the others.
 func (s replicaSet) wantedStandIns() int {
-	if s.stopFirst {
+	if s.stopFirst || s.halted {
 		return 0
 	}
 	limit, replacing := max(1, s.service.Spec.Rollout.Parallel), len(s.outdated)+s.renewing

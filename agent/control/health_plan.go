@@ -52,11 +52,12 @@ func (rp *repairPlanner) planRunning(row fsm.Container, sv fsm.Service) {
 	}
 
 	rule, step := rp.policy.Decide(sv, row)
+	outlastsStart := rule.State == fsm.RowDown && row.Health() == fsm.RowStarting && sv.SpecOf(row).LimitsRestarts()
 
 	switch {
 	case rp.leavesImpairedNode(row, sv):
 		return
-	case rule.State == fsm.RowStarting:
+	case rule.State == fsm.RowStarting, outlastsStart:
 		rp.showStartFailure(row, sv, rp.History(row))
 	case step == health.SetState:
 		rp.recordState(row, sv, rule)
@@ -215,7 +216,8 @@ func (rp *repairPlanner) showStartFailure(row fsm.Container, sv fsm.Service, o h
 		return
 	}
 
-	isSlow := health.StartTimeout(sv, row) > crashLoopLimit && rp.now-row.Since >= slowStartAfter.Milliseconds()
+	hasLongStart := health.StartTimeout(sv, row) > crashLoopLimit || sv.SpecOf(row).LimitsRestarts()
+	isSlow := hasLongStart && rp.now-row.Since >= slowStartAfter.Milliseconds()
 	isExplained := shown == fsm.CauseSlowStart || shown == fsm.CauseHostRejected || shown == fsm.CauseHTTPSRedirect
 	if (isSlow && !isExplained) || shown == fsm.CauseLoopback {
 		rp.takeOutOfRotation(row, fsm.CauseSlowStart, "not healthy yet: "+startFailureReason(row, sv.SpecOf(row), o))

@@ -152,7 +152,8 @@ func servingRevision(v *fsm.State, sv fsm.Service) (fsm.Revision, bool) {
 	if len(healthy) > 0 {
 		return sv.RevisionOf(healthy[0]), true
 	}
-	starting := len(sv.LastNodes) > 0 || slices.ContainsFunc(v.Rows(sv.Name), func(row fsm.Container) bool {
+	wasStopped := len(sv.LastNodes) > 0 && !sv.HasDownContainer()
+	starting := wasStopped || slices.ContainsFunc(v.Rows(sv.Name), func(row fsm.Container) bool {
 		return row.Desired == fsm.Running && row.Observed != fsm.Stopped && row.Failures == 0
 	})
 	return sv.Newest(), sv.Newest().Outcome == fsm.Good && !starting

@@ -111,7 +111,7 @@ func upcomingRow(v *fsm.State, row fsm.Container, now int64) (Pending, bool) {
 	case row.Desired == fsm.Draining:
 		return pendingRow("stop", row, "", row.Reason+"; sooner if no requests are in flight",
 			max(0, drainDeadline(v, row)-now)), true
-	case !isDown(n.Status) && isAwaitingRestart(row):
+	case !isDown(n.Status) && isAwaitingRestart(row) && !sv.SpecOf(row).LimitsRestarts():
 		return upcomingRestart(v, sv, row, now), true
 	case v.Degraded(row):
 		return upcomingReplacement(v, sv, row, now), true

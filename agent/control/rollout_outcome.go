@@ -105,7 +105,7 @@ func standInObstacle(p *scheduler, s replicaSet) string {
 
 // rolloutSucceeded reports whether the newest revision has run to completion or is rolled out.
 func (s replicaSet) rolloutSucceeded(v *fsm.State, now int64) bool {
-	if s.awaitsTask {
+	if s.awaitsTask || s.service.HasDownContainer() {
 		return false
 	}
 	if s.service.Completed() {
@@ -120,7 +120,7 @@ func (s replicaSet) rolledOut(v *fsm.State, now int64) bool {
 	sv, trusted := s.service, trustsStandIn(v, s.service, now)
 	for _, row := range s.kept {
 		vouchedFor := trusted && sv.PassesRolloutCheck(row) && sv.IsReady(row)
-		passed := vouchedFor || health.IsSteady(sv, row, now)
+		passed := (vouchedFor || health.IsSteady(sv, row, now)) && !isOnRerun(sv, row, now)
 		if row.Build != sv.Newest().Build || row.Desired != fsm.Running || !passed {
 			return false
 		}
@@ -162,13 +162,13 @@ func needsSecondWait(s appspec.Spec) bool {
 
 // rollbackTarget returns the revision to roll back to: the newest good one, or else one that was
 // superseded before it could be marked good and is still serving. A service that runs once has
-// none.
+// none, and a container of a good build that stays down is not the fault of its revision.
 func rollbackTarget(v *fsm.State, sv fsm.Service) (fsm.Revision, bool) {
-	if sv.Spec.RunOnce {
+	if sv.Spec.RunOnce || (sv.HasDownContainer() && sv.BuildWasGood(sv.Newest().Build)) {
 		return fsm.Revision{}, false
 	}
 	if r, ok := sv.LastGood(); ok {
-		return r, !runsToCompletion(sv, r)
+		return r, !hasEnded(sv, r)
 	}
 	for _, r := range slices.Backward(sv.Revisions) {
 		if r.Outcome != fsm.Replaced || r.Spec.RunOnce || r.Build == sv.Newest().Build {
@@ -188,6 +188,9 @@ func rolloutFailure(v *fsm.State, sv fsm.Service, now int64) (reason string, bad
 	if sv.Spec.RunOnce {
 		return runFailure(v, sv, now)
 	}
+	if sv.HasDownContainer() {
+		return downFailure(v, sv), true
+	}
 
 	good, _ := sv.LastGood()
 	shortensStart := good.Build == newest.Build && sv.Spec.Health.StartTimeout < good.Spec.Health.StartTimeout
@@ -199,9 +202,10 @@ func rolloutFailure(v *fsm.State, sv fsm.Service, now int64) (reason string, bad
 	crashes, last := 0, fsm.Container{}
 	for _, row := range v.Rows(sv.Name) {
 		n, _ := v.Node(row.Node)
+		showsNoCrashes := !row.Proven || sv.Spec.LimitsRestarts() // a failed check then causes no restart
 		switch {
 		case row.Build != newest.Build || row.Desired != fsm.Running || n.Status != fsm.NodeAlive:
-		case !row.Status && !row.Proven && now-max(row.Began, newest.At) >= within.Milliseconds():
+		case !row.Status && showsNoCrashes && now-max(row.Began, newest.At) >= within.Milliseconds():
 			return withRowReason(v, fmt.Sprintf("%s/%d on %s was not healthy within %s: ",
 				row.Service, row.Number, row.Node, appspec.FormatDuration(within)), row), true
 		case failedCheckReason(sv, row, now) != "":
@@ -274,7 +278,7 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 		return pendingService("delete", sv.Name, "", taskWaitReason(v, sv), noDueTime), true
 	}
 
-	if sv.Removing || sv.Stopped {
+	if sv.Removing || sv.Stopped || sv.HasDownContainer() {
 		return Pending{}, false
 	}
 	if sv.Spec.RunOnce {

@@ -202,10 +202,12 @@ func runFailure(v *fsm.State, sv fsm.Service, now int64) (reason string, bad boo
 	return "", false
 }
 
-// runsToCompletion reports whether a revision is a task rather than a server. Rolling back to it
+// hasEnded reports whether a revision is a task, or all its containers stay down. Rolling back to it
 // would not restore a service, but run an old migration or report an old result.
-func runsToCompletion(sv fsm.Service, r fsm.Revision) bool {
-	return r.Spec.RunOnce || slices.ContainsFunc(sv.Finished, func(f fsm.FinishedContainer) bool { return f.Build == r.Build })
+func hasEnded(sv fsm.Service, r fsm.Revision) bool {
+	completed := func(f fsm.FinishedContainer) bool { return f.Build == r.Build && !f.StaysDown }
+	isDown := len(sv.DownContainers(r.Build)) >= max(1, sv.Decision.Desired)
+	return r.Spec.RunOnce || isDown || slices.ContainsFunc(sv.Finished, completed)
 }
 
 // upcomingRun describes the newest revision of a service that runs once, until it has an outcome.

@@ -63,6 +63,11 @@ func (in planInput) isOnOldAddress(c Container) bool {
 	if c.State != stateRunning || in.spec.RunOnce || in.row.Desired != fsm.Running {
 		return false
 	}
+	return in.hasOldAddress(c)
+}
+
+// hasOldAddress reports whether a container publishes its port on an address that the node no longer has.
+func (in planInput) hasOldAddress(c Container) bool {
 	published, wanted := net.ParseIP(c.HostIP), net.ParseIP(in.hostIP)
 	if published == nil || published.IsUnspecified() || wanted == nil {
 		return false

@@ -2,6 +2,7 @@ package runner
 
 import (
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -21,24 +22,28 @@ const (
 	longestStop = time.Minute
 )
 
-// exitCause is why a container exited with code 0.
+// exitCause is why a container exited.
 type exitCause int
 
 const (
-	causeInterrupted exitCause = iota // a signal, a restart of the engine, or a reboot
+	causeInterrupted exitCause = iota // a restart of the engine, or a reboot
+	causeSignaled                     // the engine has sent it a signal, as for 'docker stop'
 	causePending                      // its event may still arrive
 	causeUnwitnessed                  // no sign of an interruption, but events were missed
 	causeItself
 )
 
 // completes reports whether such an exit counts as the completion of a spec's container. In doubt,
-// a service that runs once is not run twice, and any other is restarted because it may be a server.
+// a service that runs once or limits its restarts is not run twice. Any other may be a server, and is restarted.
 func (c exitCause) completes(spec appspec.Spec) bool {
 	if !spec.MayComplete() {
 		return false
 	}
-	return c == causeItself || (c == causeUnwitnessed && spec.RunOnce)
+	return c == causeItself || (c == causeUnwitnessed && !restartsFreely(spec))
 }
+
+// restartsFreely reports whether a spec allows any number of restarts of a running container.
+func restartsFreely(spec appspec.Spec) bool { return !spec.RunOnce && !spec.LimitsRestarts() }
 
 // exitWitness remembers the events that tell why containers exit.
 type exitWitness struct {
@@ -52,6 +57,7 @@ type containerHistory struct {
 	startSeen, signaled bool
 	exitedItself        bool
 	died                bool
+	engineLost          bool      // since its last signal or its exit
 	diedUnsignaled      bool      // the engine had sent it no signal by then
 	listedExited        time.Time // when a listing first showed its exit
 	updated             time.Time
@@ -82,7 +88,7 @@ func (ew *exitWitness) recordEngineLost(now time.Time) {
 	defer ew.mu.Unlock()
 	ew.since, ew.engineLost = now, now
 	for _, h := range ew.containers {
-		h.startSeen = false
+		h.startSeen, h.engineLost = false, true
 	}
 }
 
@@ -97,15 +103,16 @@ func (ew *exitWitness) record(e Event, now time.Time) {
 	case "start":
 		*ew.history(e.ID, now) = containerHistory{startSeen: true, updated: now}
 	case "kill", "stop":
-		ew.history(e.ID, now).signaled = true
+		h := ew.history(e.ID, now)
+		h.signaled, h.engineLost = true, false
 	case "die":
 		h := ew.history(e.ID, now)
 		h.died, h.exitedItself = true, h.startSeen || now.Sub(ew.since) >= longestStop
-		h.diedUnsignaled = !h.signaled
+		h.diedUnsignaled, h.engineLost = !h.signaled, false
 	}
 }
 
-// causes returns why each listed container that has exited with code 0 did so, by ID. It forgets
+// causes returns why each listed container that has exited did so, by ID. It forgets
 // the containers that are gone.
 func (ew *exitWitness) causes(list []Container, now time.Time) map[string]exitCause {
 	ew.mu.Lock()
@@ -114,7 +121,7 @@ func (ew *exitWitness) causes(list []Container, now time.Time) map[string]exitCa
 	causes := map[string]exitCause{}
 	for _, c := range list {
 		h := ew.history(c.ID, now)
-		if !hasExitCode(c) || c.ExitCode != 0 {
+		if !hasExitCode(c) {
 			continue
 		}
 
@@ -123,8 +130,10 @@ func (ew *exitWitness) causes(list []Container, now time.Time) map[string]exitCa
 		}
 
 		switch {
-		case h.signaled:
+		case h.signaled && h.engineLost: // the engine stops its containers when it shuts down
 			causes[c.ID] = causeInterrupted
+		case h.signaled:
+			causes[c.ID] = causeSignaled
 		case h.exitedItself:
 			causes[c.ID] = causeItself
 		case !h.died && now.Sub(h.listedExited) < dieEventWait:
@@ -165,7 +174,28 @@ func (ew *exitWitness) withKillHint(c Container) Container {
 
 // hasCompleted reports whether c, the row's current container, is done.
 func (in planInput) hasCompleted(c *Container) bool {
-	return c != nil && in.causes[c.ID].completes(in.spec)
+	return c != nil && c.ExitCode == 0 && in.causes[c.ID].completes(in.spec)
+}
+
+// awaitsCause reports whether the report of an exit depends on an event that may still arrive.
+func (in planInput) awaitsCause(c Container) bool {
+	matters := in.spec.LimitsRestarts() || (in.spec.MayComplete() && c.ExitCode == 0)
+	return matters && in.causes[c.ID] == causePending
+}
+
+// hasFailed reports whether the exit of the row's current container counts against a limit on restarts.
+func (in planInput) hasFailed(c *Container) bool {
+	if c == nil || !in.spec.LimitsRestarts() {
+		return false
+	}
+
+	cause := in.causes[c.ID]
+	mayBeFenced := slices.ContainsFunc(in.spec.Volumes, appspec.Volume.Restores)
+	orchMayHaveStopped := mayBeFenced || in.shuttingDown || in.hasOldAddress(*c)
+	if cause != causeItself && orchMayHaveStopped {
+		return false
+	}
+	return cause != causeInterrupted
 }
 
 // completion returns the report that the row's container is done.
@@ -178,7 +208,7 @@ func (in planInput) completion() *fsm.Observe {
 // failureReason is exitReason for the row's current container. It explains an exit code 0 that does
 // not count.
 func (in planInput) failureReason(c Container) string {
-	if _, exitedWithZero := in.causes[c.ID]; exitedWithZero && in.spec.MayComplete() {
+	if hasExitCode(c) && c.ExitCode == 0 && in.spec.MayComplete() {
 		return exitReason(c) + ", but it may have been stopped by a signal or with the container engine"
 	}
 	return exitReason(c)

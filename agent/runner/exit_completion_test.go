@@ -17,7 +17,7 @@ func withCompletingService(t *testing.T, edit func(*appspec.Spec), f func(h *tes
 		spec := appspec.Spec{Name: "acts", Image: "acts:1"}
 		edit(&spec)
 		h.crashLogDir = dir
-		h.apply(fsm.SetLevel{Level: appspec.ComposeLevel, Seen: h.index})
+		h.apply(fsm.SetLevel{Level: fsm.SafeDefaultsLevel, Seen: h.index})
 		h.apply(fsm.PutService{Spec: spec.WithDefaults()})
 		h.start()
 		h.advance(soon)
@@ -98,6 +98,53 @@ func TestExitCodeZeroCompletesOnlyWithoutSignal(t *testing.T) {
 		}
 		check(runOnce, c.runOnce)
 		check(onFailure, c.onFailure)
+	}
+}
+
+func TestOnlyExitsThatOrchOrARebootDidNotCauseStayDown(t *testing.T) {
+	exit := func(h *testNode) { h.engine.crash(h.containerName(1), 3, "") }
+	event := func(h *testNode, kind string) {
+		h.engine.locked(func() { h.engine.publish(h.engine.find(h.containerName(1)), kind) })
+	}
+	for name, c := range map[string]struct {
+		do   func(h *testNode)
+		want string
+	}{
+		"by itself":           {exit, "failed"},
+		"with code 0":         {func(h *testNode) { h.engine.crash(h.containerName(1), 0, "") }, "completed"},
+		"docker stop":         {func(h *testNode) { event(h, "kill"); exit(h) }, "failed"},
+		"while orchd is down": {func(h *testNode) { h.stop(); exit(h); h.start() }, "failed"},
+		"without a leader": {func(h *testNode) {
+			h.mu.Lock()
+			h.leader, h.leaderless = false, true
+			h.mu.Unlock()
+			exit(h)
+			h.advance(time.Minute)
+			h.setLeader(true)
+		}, "failed"},
+		"restart of the engine": {func(h *testNode) {
+			event(h, "kill")
+			event(h, "resync")
+			h.advance(soon)
+			h.engine.locked(func() { h.engine.dropEvents = true })
+			exit(h)
+		}, "stopped"},
+		"reboot": {func(h *testNode) {
+			h.stop()
+			exit(h)
+			h.engine.locked(func() { h.engine.find(h.containerName(1)).Created = time.Unix(0, 0) }) // before any boot
+			h.start()
+		}, "stopped"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withCompletingService(t, func(s *appspec.Spec) { s.Restart = appspec.RestartNo }, func(h *testNode) {
+				c.do(h)
+				h.advance(time.Minute)
+				if got := h.outcome(); got != c.want || h.starts() != 1 {
+					t.Errorf("outcome = %s after %d starts, want %s after 1", got, h.starts(), c.want)
+				}
+			})
+		})
 	}
 }
 

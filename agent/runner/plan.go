@@ -36,20 +36,21 @@ type rowAction struct {
 
 // planInput is everything that planAction depends on.
 type planInput struct {
-	row         *fsm.Container // nil if this node has no such row
-	present     []Container    // this node's containers with that number
-	state       rowState
-	neededPorts map[int]bool  // ports of this node's rows
-	blocked     bool          // another of our containers still holds the row's port, or a lease is missing
-	firstPass   bool          // this process has not finished reconciling yet
-	leaderless  bool          // there has been no leader for a while
-	orphanDelay time.Duration // how long an orphan keeps running
-	hostIP      string        // see registeredHostIP
-	level       int           // of the state
-	now         time.Time
+	row          *fsm.Container // nil if this node has no such row
+	present      []Container    // this node's containers with that number
+	state        rowState
+	neededPorts  map[int]bool  // ports of this node's rows
+	blocked      bool          // another of our containers still holds the row's port, or a lease is missing
+	firstPass    bool          // this process has not finished reconciling yet
+	leaderless   bool          // there has been no leader for a while
+	shuttingDown bool          // the machine is; see StopWorkers
+	orphanDelay  time.Duration // how long an orphan keeps running
+	hostIP       string        // see registeredHostIP
+	level        int           // of the state
+	now          time.Time
 
 	spec   appspec.Spec         // of the row's build
-	causes map[string]exitCause // of the containers that have exited with code 0, by ID
+	causes map[string]exitCause // of the containers that have exited, by ID
 }
 
 // planAction returns the action that a row needs. It is a pure function.
@@ -138,15 +139,16 @@ func planRow(in planInput) rowAction {
 	switch {
 	case current == nil:
 		a = planMissing(in, a)
-	case in.spec.MayComplete() && in.causes[current.ID] == causePending:
+	case in.awaitsCause(*current):
 		a.recheckAt = in.now.Add(dieEventWait)
 	case in.hasCompleted(current) && r.Observed != fsm.Stopped:
 		a.verb, a.report = verbReport, in.completion()
-	case hasExited(*current) && in.restartsLocally():
+	case hasExited(*current) && in.restartsLocally() && !in.hasFailed(current): // a retry is counted in the state
 		a.kill = append(a.kill, *current)
 		a = a.asLocalRestart(in)
 	case hasExited(*current) && r.Observed != fsm.Stopped:
 		a.verb, a.report = verbReport, in.observation(fsm.Stopped, causeOfExit(*current), in.failureReason(*current))
+		a.report.Failed = in.hasFailed(current)
 	case hasExited(*current):
 		// Already reported. It is kept for its logs until the next generation.
 	case r.Observed == fsm.Stopped || state.exitReason != "":

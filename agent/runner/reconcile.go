@@ -210,7 +210,7 @@ func (r *Runner) reconcileRow(ctx context.Context, k rowKey, snap passSnapshot, 
 
 	unleased := r.lacksLease(row, snap.specOf(row))
 	a := planAction(planInput{
-		spec: snap.specOf(row), causes: snap.causes, level: snap.view.Level,
+		spec: snap.specOf(row), causes: snap.causes, level: snap.view.Level, shuttingDown: r.shuttingDown,
 		row: row, present: snap.present[k], state: *state, neededPorts: snap.neededPorts,
 		blocked: unleased || snap.isBlocked(k, row), firstPass: !r.Ready(), orphanDelay: r.cfg.StopOrphansAfter, now: snap.now,
 		leaderless: r.isLeaderless(), hostIP: r.registeredHostIP(snap.view),

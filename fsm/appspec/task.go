@@ -12,16 +12,24 @@ import (
 // for all others.
 const (
 	RestartAlways = "always"
-	// RestartOnFailure does not restart a container that exits with code 0 by itself. In a service
-	// that runs once, the suffix :N limits the retries.
+	// RestartOnFailure does not restart a container that exits with code 0 by itself. The suffix :N
+	// limits the retries.
 	RestartOnFailure = "on-failure"
 	RestartNo        = "no"
 )
 
 // MayComplete reports whether a container that exits with code 0 by itself is done.
-func (s Spec) MayComplete() bool { return s.RunOnce || s.Restart == RestartOnFailure }
+func (s Spec) MayComplete() bool {
+	return s.RunOnce || s.Restart == RestartOnFailure || s.LimitsRestarts()
+}
 
-// Retries returns how often a failed container of a service that runs once is started again.
+// LimitsRestarts reports whether a service that does not run once has RestartNo or a number of retries. A container
+// that fails more often stays down, and none is stopped for its health check.
+func (s Spec) LimitsRestarts() bool {
+	return !s.RunOnce && (s.Restart == RestartNo || strings.HasPrefix(s.Restart, RestartOnFailure+":"))
+}
+
+// Retries returns how often a failed container is started again, if the service runs once or LimitsRestarts.
 func (s Spec) Retries() (n int, limited bool) {
 	if s.Restart == RestartOnFailure {
 		return 0, false
@@ -46,13 +54,15 @@ const runOnceConflict = "cannot be set for a service that runs once: remove it, 
 
 // checkRunOnce validates run_once and restart.
 func (s Spec) checkRunOnce(check func(ok bool, key string, value any, want string)) {
-	if !s.RunOnce {
-		check(slices.Contains([]string{"", RestartAlways, RestartOnFailure}, s.Restart), "restart", strconv.Quote(s.Restart),
-			`"always" or "on-failure"; "no" and "on-failure:N" require run_once: true`)
-		return
-	}
 	n, limited := s.Retries()
 	hasRetryCount := n > 0 && s.Restart == fmt.Sprintf("%s:%d", RestartOnFailure, n)
+	if !s.RunOnce {
+		isKnown := slices.Contains([]string{"", RestartAlways, RestartOnFailure, RestartNo}, s.Restart)
+		check(isKnown || hasRetryCount, "restart", strconv.Quote(s.Restart),
+			`"always", "no", "on-failure" or a number of retries such as "on-failure:3"`)
+		return
+	}
+
 	check(!limited || s.Restart == "" || s.Restart == RestartNo || hasRetryCount,
 		"restart", strconv.Quote(s.Restart), `"no", "on-failure" or a number of retries such as "on-failure:3", because of run_once`)
 	check(s.HealthType() == HealthNone && len(s.Health.Command) == 0, "health", "", runOnceConflict)

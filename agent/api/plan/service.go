@@ -52,6 +52,8 @@ type Plan struct {
 	Worker bool `json:"worker,omitempty"`
 	// StoresMarks is set if the spec must be applied although it is unchanged; see appspec.SpecMarks.
 	StoresMarks bool `json:"stores_marks,omitempty"`
+	// Reruns is set if a container that has failed and stayed down is started again.
+	Reruns bool `json:"reruns,omitempty"`
 	// Stopped is set if the service is stopped. It runs the new revision once it is started.
 	Stopped bool `json:"stopped,omitempty"`
 	// StartPending is set if an interrupted apply has created the service, or a rollback has stopped it.
@@ -130,7 +132,9 @@ func Service(v *fsm.State, spec appspec.Spec, image fsm.Image, restart bool, par
 	if retagged {
 		p.Changes = append(p.Changes, retagChange(sv.Newest(), image))
 	}
-	if len(p.Changes) > 0 || restart || sv.Removing || v.StoppedByRollback(sv) {
+	p.Reruns = sv.AwaitsRerun()
+	startsAgain := v.StoppedByRollback(sv) || p.Reruns
+	if len(p.Changes) > 0 || restart || sv.Removing || startsAgain {
 		p.Revision, p.ImageWarning = base+1, rolledBackImageWarning(v, spec, image)
 	}
 
@@ -213,7 +217,7 @@ func pauses(spec appspec.Spec, replaced, rows int) bool {
 func planRuns(sv fsm.Service, spec appspec.Spec, renew bool, rows []PlanRow) []PlanRow {
 	for _, f := range sv.FinishedContainers() {
 		row := PlanRow{Number: f.Number, Node: f.Node, Action: "keep", Reason: "it has finished, and does not run again"}
-		if renew || !spec.MayComplete() {
+		if renew || !spec.MayComplete() || f.StaysDown {
 			row = PlanRow{Number: f.Number, Action: "place", Reason: "runs again, with " + spec.Image}
 		}
 		rows = append(rows, row)

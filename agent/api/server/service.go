@@ -78,6 +78,9 @@ func progressOf(v *fsm.State, sv fsm.Service, r fsm.Revision) (p api.RevisionPro
 		p.Completed = sv.Completed()
 		p.RunFailed = sv.Spec.RunOnce && r.Outcome == fsm.Failed && !p.Completed
 		p.Waiting, p.Blocked = v.DependencyWait(sv)
+		if down := sv.DownContainers(r.Build); len(down) > 0 {
+			p.Exited = api.DescribeFailure(sv.Name, down[0])
+		}
 	}
 	return p
 }

@@ -62,7 +62,7 @@ func (p *Policy) Decide(sv fsm.Service, row fsm.Container) (Rule, Step) {
 		return Rule{}, Wait
 	}
 
-	rule := lookUp(state, s.holds)
+	rule := s.ruleFor(state)
 	isRecorded := row.Status == rule.InRotation && (row.Health() == state || state == fsm.RowDown)
 
 	switch {
@@ -78,6 +78,15 @@ func (p *Policy) Decide(sv fsm.Service, row fsm.Container) (Rule, Step) {
 		p.restarting[sv.Name] = true
 	}
 	return rule, Restart
+}
+
+// ruleFor returns the table's rule for a state, without its restart if the user has limited those.
+func (s subject) ruleFor(state fsm.RowHealth) Rule {
+	rule := lookUp(state, s.holds)
+	if s.spec().LimitsRestarts() {
+		rule.wait, rule.Stop = never, NoRestart
+	}
+	return rule
 }
 
 // diagnose returns the state that the checks show.
@@ -202,7 +211,7 @@ func (s subject) restartTime(rule Rule) int64 {
 // RestartTime returns the earliest time (ms) at which a row is restarted if it stays in its recorded state.
 func (p *Policy) RestartTime(sv fsm.Service, row fsm.Container) (at int64, restarts bool) {
 	s := p.subject(sv, row)
-	rule := lookUp(row.Health(), s.holds)
+	rule := s.ruleFor(row.Health())
 	if rule.Stop == NoRestart {
 		return 0, false
 	}

@@ -74,7 +74,7 @@ func (a *applier) showPlans(plans []Result) error {
 // changesRunningService reports whether any plan changes an existing service.
 func changesRunningService(plans []Result) bool {
 	return slices.ContainsFunc(plans, func(p Result) bool {
-		updates := p.Base != 0 && !p.Idle() && !onlyAddsNewDefaults(p.Plan)
+		updates := p.Base != 0 && !p.Idle() && !fitsUnchangedFile(p.Plan)
 		return updates || p.pausesAnotherService() || len(p.BackupLosses) > 0
 	})
 }

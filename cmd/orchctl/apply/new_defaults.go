@@ -30,14 +30,16 @@ func isNewDefault(c api.Change) bool {
 		return strings.Replace(c.To, appspec.OptionalSuffix, "", 1) == c.From
 	case c.Key == "health.ignore_after":
 		return c.From == ""
+	case c.Key == "restart":
+		return appspec.Spec{Restart: c.To}.LimitsRestarts() && !appspec.Spec{Restart: c.From}.LimitsRestarts()
 	}
 	return false
 }
 
-// onlyAddsNewDefaults reports whether a plan stops no container, and changes nothing but new defaults. It needs no
-// confirmation, so that a script can apply an unchanged file as before.
-func onlyAddsNewDefaults(p api.Plan) bool {
+// fitsUnchangedFile reports whether a plan stops no container, and only adds new defaults or starts what stayed down.
+// It needs no confirmation, so that a script can apply an unchanged file as before.
+func fitsUnchangedFile(p api.Plan) bool {
 	stops := slices.ContainsFunc(p.Rows, func(r api.PlanRow) bool { return r.Action != "keep" && r.Action != "place" })
 	changesMore := slices.ContainsFunc(p.Changes, func(c api.Change) bool { return !isNewDefault(c) })
-	return len(p.Changes) > 0 && !stops && !changesMore
+	return (len(p.Changes) > 0 || p.Reruns) && !stops && !changesMore
 }

@@ -43,8 +43,6 @@ func TestAdviceFitsTheService(t *testing.T) {
 		"build: ., volumes: ['.:/app']":                 "to accept the loss, set 'x-orch: {as: copy}'",
 		"image: x, volumes: ['./conf:/etc/a']":          writableCopyNote,
 		"image: x, volumes: ['./acme.json:/acme.json']": "create it; if it is meant to be a directory, set 'x-orch: {as: volume}' in the long form of the mount",
-		"image: x, restart: no, ports: ['3000:3000']":   "restarted without limit",
-		"image: x, restart: no":                         "set x-orch: {run_once: true}",
 	} {
 		p, err := readBinds(t, "a: {"+service+"}", files, Cluster{})
 		got := strings.Join(p.Notes, "\n")

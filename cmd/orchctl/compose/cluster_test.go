@@ -46,6 +46,18 @@ func TestServicesOfEarlierReleasesStayAsTheyAre(t *testing.T) {
 	}
 }
 
+// Whatever the conversion derives for a newer level must await that level; see mayDeriveSafeDefault.
+func TestFilesApplyBeforeTheUpgradeIsFinished(t *testing.T) {
+	const level = fsm.SafeDefaultsLevel - 1
+	for _, file := range []string{"testdata/shop/compose.yaml", "testdata/earlier/web.yaml"} {
+		for _, s := range convertFile(t, file, Cluster{Level: level}).Specs {
+			if required, key := fsm.RequiredLevel(fsm.PutService{Spec: s}); required > level {
+				t.Errorf("%s: %s of %s needs level %d", file, key, s.Name, required)
+			}
+		}
+	}
+}
+
 func TestConvertingAgainGivesTheSameSpecs(t *testing.T) {
 	binds := writeProject(t, localFiles{"conf/a.conf": "x", "data/PG_VERSION": "17", "a.ini": "x", "compose.yaml": `services:
   my_app: {image: x, ports: ['3000', '9000-9010:9000'], volumes: [./conf:/etc/a, ./data:/data, ./logs:/logs, ./a.ini:/a.ini]}

@@ -24,6 +24,17 @@ type restartPolicy struct {
 	given   bool
 }
 
+// limit returns the spec's restart for a policy that leaves a failed container down, or "".
+func (p restartPolicy) limit() string {
+	switch {
+	case p.given && p.name == appspec.RestartNo:
+		return appspec.RestartNo
+	case p.name == appspec.RestartOnFailure && p.retries > 0:
+		return fmt.Sprintf("%s:%d", appspec.RestartOnFailure, p.retries)
+	}
+	return ""
+}
+
 func (cr *converter) readRestartPolicy(s types.ServiceConfig) restartPolicy {
 	p := restartPolicy{at: []string{"services", s.Name, "restart"}, given: s.Restart != ""}
 	name, count, hasCount := strings.Cut(s.Restart, ":")
@@ -113,13 +124,17 @@ func (cr *converter) convertLifecycle(s types.ServiceConfig, d specDraft) {
 	cr.convertDependencies(s, d)
 	policy := cr.readRestartPolicy(s)
 	line := cr.lines.lineOf(policy.at...)
-	limitsRestarts := (policy.given && policy.name == appspec.RestartNo) || policy.retries > 0
 	switch {
 	case s.Deploy != nil && s.Deploy.Mode == "global-job":
 		cr.addError("global-job is not supported: use replicated-job, with replicas for the number of runs", "services", s.Name, "deploy", "mode")
 	case cr.runsOnce(s):
 		cr.convertRunOnce(s, policy, d)
 	case policy.name == appspec.RestartAlways && policy.retries == 0:
+	case policy.name == appspec.RestartAlways:
+		cr.explain("the number of attempts is ignored, because Docker limits only on-failure", policy.at...)
+	case policy.limit() != "" && cr.mayDeriveSafeDefault(policy.at...):
+		d.set(line, policy.limit(), "restart")
+	case policy.limit() != "" && cr.keepsEarlierDefaults(s.Name): // it has its note
 	case !cr.upgraded() && policy.given:
 		cr.addNote("ignored: a container that exits is always restarted; services that are created after "+finishUpgrade+" follow it", policy.at...)
 	case cr.keepsEarlierDefaults(s.Name) && policy.given:
@@ -127,14 +142,7 @@ func (cr *converter) convertLifecycle(s types.ServiceConfig, d specDraft) {
 			"to make exit code 0 final, set x-orch: {restart: on-failure}", policy.at...)
 	case cr.keepsEarlierDefaults(s.Name):
 	default:
-		if policy.name != appspec.RestartAlways {
-			d.set(line, appspec.RestartOnFailure, "restart")
-		}
-		if n := cr.network.find(s.Name); limitsRestarts && n.port != 0 {
-			cr.explain("a container that fails is restarted without limit", policy.at...)
-		} else if limitsRestarts {
-			cr.explain("a container that fails is restarted without limit; if this is a task that must not be, set x-orch: {run_once: true}", policy.at...)
-		}
+		d.set(line, appspec.RestartOnFailure, "restart")
 	}
 }
 

@@ -53,7 +53,10 @@ is printed too, but gives 1 only with --requests. Notes, such as on memory or a 
 
 			problems, alerts := cli.StatusProblems(s), cli.RequestAlerts(s.Services...)
 			var failure error
-			if len(problems) > 0 {
+			if i := slices.IndexFunc(s.Services, hasFailed); i >= 0 && len(problems) > 0 {
+				failure = fmt.Errorf("service %s has failed: %s; run 'orchctl status' for advice",
+					s.Services[i].Name, cli.OneLine(s.Services[i].Cause))
+			} else if len(problems) > 0 {
 				failure = errors.New("the cluster is impaired; run 'orchctl status' for advice")
 			} else if slices.ContainsFunc(s.Services, func(v api.ServiceStatus) bool { return v.Failing != nil }) {
 				failure = errors.New("requests are failing; run 'orchctl status' for advice")
@@ -84,6 +87,9 @@ is printed too, but gives 1 only with --requests. Notes, such as on memory or a 
 	cmd.Flags().BoolVar(&requests, "requests", false, "With --check, also exit with 1 if a service is slow")
 	return cmd
 }
+
+// hasFailed reports whether a service stays down until the user acts.
+func hasFailed(s api.ServiceStatus) bool { return s.State == api.StateFailed && !s.Preview }
 
 // Exit codes of status --check. A healthy cluster gives 0.
 const (

@@ -22,6 +22,8 @@ func TestRepeatedApplyWait(t *testing.T) {
 	good, failed := api.RevisionInfo{Revision: 2, Outcome: fsm.Good}, api.RevisionInfo{Revision: 2, Outcome: fsm.Failed, Reason: "before failed"}
 	failedRun := failed
 	failedRun.RunFailed = true
+	exited := good
+	exited.Exited = "web/1 failed on n1: exit code 3"
 	for name, tt := range map[string]struct {
 		history []api.RevisionInfo
 		healthy bool
@@ -31,6 +33,7 @@ func TestRepeatedApplyWait(t *testing.T) {
 		"good, but down now":           {[]api.RevisionInfo{good}, false, "pending"},
 		"failed":                       {[]api.RevisionInfo{failed}, false, "error"},
 		"failed run":                   {[]api.RevisionInfo{failedRun}, false, "error"},
+		"good, but one stays down":     {[]api.RevisionInfo{exited}, true, "error"},
 		"failed, but healthy now":      {[]api.RevisionInfo{failed}, true, "pending"},
 		"failed, while the old serves": {[]api.RevisionInfo{failed, {Revision: 1, Outcome: fsm.Good}}, true, "error"},
 		"rolled back":                  {[]api.RevisionInfo{{Revision: 3, From: 1, Outcome: fsm.Good}, failed}, true, "error"},

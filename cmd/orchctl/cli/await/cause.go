@@ -60,7 +60,7 @@ func (w *Rollout) showCause(ctx context.Context, session *cli.Session, c *api.Cl
 	q := api.LogQuery{Service: w.Service, Tail: causeLines, Redact: true}
 	switch {
 	case w.cause.shown, s.cluster.Status.Upgrade.Level < fsm.ProjectLevel:
-	case r.RunFailed, r.BeforeFailed:
+	case r.RunFailed, r.BeforeFailed, r.Exited != "":
 		if r.BeforeFailed {
 			q.Before, q.Since = true, r.At // if it could not start, the last output is that of an earlier revision
 		}

@@ -177,6 +177,8 @@ func checkRollout(ctx context.Context, session *cli.Session, c *api.Client, w *R
 	case r.RunFailed:
 		return "", w.failure(r.Reason,
 			"the run of %s has failed; see 'orchctl logs %[1]s', then apply a fix or run 'orchctl restart %[1]s'")
+	case r.Exited != "" && r.Outcome != fsm.Rolling: // until then, it may still be rolled back
+		return "", w.exitFailure(r)
 	case r.Outcome == fsm.Rolling, r.Outcome == fsm.Good && down, w.recovers(s):
 		w.rolling = true
 		pending, w.state = s.rolloutProgress(r)
@@ -206,6 +208,14 @@ func (w *Rollout) failure(reason, advice string) error {
 		return errors.New(reason)
 	}
 	return fmt.Errorf("%s\n%s", reason, fmt.Sprintf(advice, w.Service))
+}
+
+// exitFailure returns the error for a container that stays down. It is one line, which has the exit code.
+func (w *Rollout) exitFailure(r api.RevisionInfo) error {
+	if w.Temporary {
+		return errors.New(r.Exited)
+	}
+	return fmt.Errorf("%s; it is not restarted, see 'orchctl logs %s'", r.Exited, w.Service)
 }
 
 // recovers reports whether a failed revision has become healthy since, so that the leader is about to
