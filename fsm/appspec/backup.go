@@ -35,7 +35,7 @@ type Backup struct {
 // The values of Backup.Checkpoint.
 const (
 	CheckpointAuto     = "auto"     // unless the copy stops a container or pauses it for long
-	CheckpointRequired = "required" // an apply fails without one
+	CheckpointRequired = "required" // also then; an apply is refused if the volume can have none
 	CheckpointOff      = "off"
 )
 

@@ -20,7 +20,7 @@ type CheckpointPlan struct {
 	Databases []string `json:"databases,omitempty"`
 	// SlowPauses has the last pause of those of Volumes that checkpoint: auto takes only before a migration.
 	SlowPauses map[string]appspec.Duration `json:"slow_pauses,omitempty"`
-	// Required is set if one of Volumes has checkpoint: required.
+	// Required is set if one of Volumes has checkpoint: required. Only then does a failure stop an orchctl of 1.0.0.
 	Required bool `json:"required,omitempty"`
 	// Failure is why the project's backups or checkpoints are not being stored, if that is known.
 	Failure string `json:"failure,omitempty"`

@@ -136,8 +136,8 @@ func (a *applier) printCheckpoint(d *deployment) {
 	a.warnOfCheckpoint(a.Stdout, d)
 }
 
-// takeCheckpoints returns once the volumes have been copied. It fails for a required checkpoint, and if the
-// cluster cannot be asked for one.
+// takeCheckpoints returns once the volumes have been copied. It comes before the first change, so that a failure
+// leaves every service as it is.
 func (a *applier) takeCheckpoints(specs []appspec.Spec) error {
 	for _, d := range a.deployments {
 		if len(d.checkpoint.Volumes) == 0 || a.noCheckpoint {
@@ -153,10 +153,9 @@ func (a *applier) takeCheckpoints(specs []appspec.Spec) error {
 			return errors.New("the wait was interrupted, and nothing was changed; only the checkpoint may go on")
 		case cli.IsOutage(err), errors.Is(err, api.ErrUnknown): // it could be taken a moment later
 			return fmt.Errorf("take the checkpoint of project %s: %w", d.project, err)
-		case err != nil && d.checkpoint.Required:
-			return requiredCheckpointError(fmt.Errorf("project %s has no checkpoint: %w", d.project, err))
 		case err != nil:
-			fmt.Fprintf(a.Stderr, "warning: project %s is updated without a checkpoint: %v\n", d.project, err)
+			return fmt.Errorf("the checkpoint of project %s failed: %w; no service was changed, "+
+				"and --no-checkpoint deploys without one", d.project, err)
 		}
 	}
 

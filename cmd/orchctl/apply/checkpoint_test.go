@@ -33,6 +33,39 @@ func TestPartialCheckpointIsAWarning(t *testing.T) {
 	}
 }
 
+func TestDeploymentThatCanHaveNoCheckpointIsNotStopped(t *testing.T) {
+	for name, tt := range map[string]struct {
+		backup              string
+		repository, hasData bool
+	}{
+		"no repository":   {", backup: {}", false, true},
+		"no backup":       {"", true, true},
+		"checkpoint: off": {", backup: {checkpoint: 'off'}", true, true},
+		"a dump":          {", backup: {dump: [dump]}", true, true},
+		"no data yet":     {", backup: {}", true, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := clitest.NewVolumeCluster(t)
+			if tt.repository {
+				c.Commit(fsm.SetBackupRepository{Repository: fsm.BackupRepository{ID: "r1", Location: "/r", Password: "p"}})
+			}
+			clitest.WriteRelease(t, 1, tt.backup, "")
+			clitest.MustRun(t, "apply", "-f", "shop.yaml", "--wait", "0")
+			if tt.hasData {
+				c.Start("db", 1, "n1")
+			}
+			c.EndRollouts(fsm.Good, "db", "worker", "web")
+
+			clitest.WriteRelease(t, 2, tt.backup, "")
+			clitest.MustRun(t, "apply", "-f", "shop.yaml", "--yes", "--wait", "0", "--checkpoint-timeout", "1ms")
+
+			if h := c.View().History("shop"); h.Latest().Number != 2 || len(h.Checkpoints) != 0 {
+				t.Errorf("history = %+v, want deployment 2 and no checkpoint", h)
+			}
+		})
+	}
+}
+
 func TestSlowPauseIsAWarning(t *testing.T) {
 	c := clitest.ServeRelease(t, ", backup: {}")
 	c.Commit(fsm.BeginStandby{Key: "data", Seen: c.View().Applied, To: "n2"})

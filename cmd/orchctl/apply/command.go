@@ -28,6 +28,7 @@ The command first shows a plan. New services are created immediately, and change
 or --yes. They are applied as a rolling update, which is rolled back if it does not become healthy.
 A service whose volume allows only one writer is stopped first. Before a migration or a new image,
 apply takes a checkpoint of the volumes that have a backup, for 'orchctl rollback --with-data'.
+If that fails, no service is changed.
 
 The command waits until every service is rolled out and healthy, and fails if one is not. It gives
 up after a minute on what cannot proceed without you, such as a service that no node can take. The
@@ -119,7 +120,7 @@ func Command(session *cli.Session) *cobra.Command {
 	f.BoolVar(&o.prune, "prune", false, "Remove the project's services that are no longer in the file")
 	await.AddFlag(cmd, &o.waitLimit, await.RolloutWait, "all services are rolled out")
 	f.BoolVar(&o.atomic, "atomic", false, "Roll back the project if any service fails")
-	f.BoolVar(&o.noCheckpoint, "no-checkpoint", false, "Take no checkpoint, even of a volume that requires one")
+	f.BoolVar(&o.noCheckpoint, "no-checkpoint", false, "Deploy without a checkpoint, as after one has failed")
 	f.DurationVar(&o.checkpointTimeout, "checkpoint-timeout", defaultCheckpointTimeout,
 		"How long to wait for a checkpoint's copy")
 

@@ -72,13 +72,14 @@ func TestCheckpointThatIsNotMade(t *testing.T) {
 			c := clitest.ServeRelease(t, ", backup: {checkpoint: "+mode+"}")
 			result := c.RunInBackground("apply -f shop.yaml --yes")
 			c.Commit(fsm.CancelCheckpoint{Project: "shop", ID: c.WaitForCheckpoint().ID, Reason: "the disk is full"})
-			if out, err := result(); mode == "auto" {
-				clitest.WantText(t, out, "warning: project shop is updated without a checkpoint: the disk is full")
-			} else if clitest.WantError(t, err, "the disk is full", "--no-checkpoint"); c.LatestDeployment().Number != 1 {
-				t.Fatal("a service has changed without its required checkpoint")
-			} else {
-				clitest.WantOutput(t, "apply -f shop.yaml --yes --no-checkpoint", "checkpoint: none for data (--no-checkpoint)")
+			_, err := result()
+			clitest.WantError(t, err, "the disk is full", "--no-checkpoint")
+			if c.LatestDeployment().Number != 1 {
+				t.Fatal("a service has changed without its checkpoint")
 			}
+
+			clitest.WantOutput(t, "apply -f shop.yaml --yes --no-checkpoint --wait 0",
+				"checkpoint: none for data (--no-checkpoint)")
 			if d := c.LatestDeployment(); d.Number != 2 || !d.Request.NoCheckpoint {
 				t.Errorf("deployment = %+v, want number 2 without a checkpoint", d)
 			}
@@ -181,11 +182,13 @@ func TestFailedWaitSaysThatThereIsNoCheckpoint(t *testing.T) {
 	c := clitest.ServeRelease(t, ", backup: {}")
 	clitest.WriteRelease(t, 2, ", backup: {}", "---\n{name: seed, project: shop, image: x, private: true, run_once: true}")
 	// No leader cancels this checkpoint.
-	result := c.RunInBackground("apply -f shop.yaml --yes --wait 1m --checkpoint-timeout 1ms --timeout 2s")
+	clitest.WantRejected(t, "apply -f shop.yaml --yes --checkpoint-timeout 1ms --timeout 2s",
+		"it was not copied within --checkpoint-timeout 1ms", "--no-checkpoint")
+
+	result := c.RunInBackground("apply -f shop.yaml --yes --wait 1m --no-checkpoint")
 	c.WaitForRevision("seed", 1)
 	c.Start("seed", 1, "n1")
 	c.EndRollouts(fsm.Failed, "web")
-	out, err := result()
-	clitest.WantText(t, out, "without a checkpoint: it was not copied within --checkpoint-timeout 1ms")
+	_, err := result()
 	clitest.WantError(t, err, "revision 2 failed", "the data were not rolled back; there is no checkpoint from before")
 }
