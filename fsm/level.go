@@ -145,7 +145,8 @@ func leveledFields(t reflect.Type) (keys []leveledField) {
 		k := leveledField{field: i, nested: leveledFields(f.Type)}
 		k.name, _, _ = strings.Cut(f.Tag.Get("json"), ",")
 		k.level, _ = strconv.Atoi(f.Tag.Get("level"))
-		if k.level > 0 || len(k.nested) > 0 {
+		isEncoded := k.name != "-"
+		if isEncoded && (k.level > 0 || len(k.nested) > 0) {
 			keys = append(keys, k)
 		}
 	}

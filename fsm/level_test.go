@@ -199,6 +199,9 @@ func TestRequiredLevel(t *testing.T) {
 		if _, ofResilience := resilienceSamples()[name]; ofResilience {
 			want.level, want.key = 21, key
 		}
+		if _, isMarked := safeDefaultsMarkSamples()[name]; isMarked {
+			want.level, want.key = 23, "marks.safe_defaults"
+		}
 		if _, ofWorkers := workerSamples()[name]; ofWorkers {
 			want.level, want.key = 22, key
 		}

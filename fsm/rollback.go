@@ -201,7 +201,7 @@ func (s *State) runsRevision(sv Service, target Revision) bool {
 
 // hasCodeOf reports whether a service has the image and the spec that a rollback to a revision would give it.
 func (s *State) hasCodeOf(sv Service, target Revision) bool {
-	return sameImage(sv.Newest(), target) && appspec.SameSpec(s.rollbackSpec(sv, target), sv.Spec)
+	return sameImage(sv.Newest(), target) && appspec.SameSpec(s.RollbackSpec(sv, target), sv.Spec)
 }
 
 func (s *State) mayHaveUpgradedFiles(sv Service, target Revision) bool {

@@ -60,15 +60,23 @@ func (p PutService) newRevision(last Revision) Revision {
 		r.Fingerprint = last.Fingerprint
 		r.Digest = last.Digest
 	}
-	r.Marks = p.Marks
-	if appspec.SameSpec(last.Spec, p.Spec) {
-		r.Marks = cmp.Or(p.Marks, last.Marks)
-	}
+	r.Marks = p.marksAfter(last)
 	if last.Number == 0 || p.Restart != "" || !appspec.SameContainers(last.Spec, p.Spec) ||
 		last.Retagged(p.Spec, p.image()) {
 		r.Build = r.Number
 	}
 	return r
+}
+
+// marksAfter returns the marks of the revision that p adds after last.
+func (p PutService) marksAfter(last Revision) appspec.SpecMarks {
+	marks := p.Marks
+	marks.SafeDefaults = false // it says nothing about the origin of the spec
+	if appspec.SameSpec(last.Spec, p.Spec) {
+		marks = cmp.Or(marks, last.Marks)
+	}
+	marks.SafeDefaults = p.Marks.SafeDefaults || last.Marks.SafeDefaults
+	return marks
 }
 
 // recordImage records the image that a build's containers were started from, if that was unknown
@@ -196,23 +204,26 @@ func (b RollBack) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-// rollbackSpec returns the spec that a service gets by a rollback. It keeps some of the current settings.
-func (s *State) rollbackSpec(sv Service, to Revision) appspec.Spec {
+// RollbackSpec returns the spec that a service gets by a rollback. It keeps some of the current settings.
+func (s *State) RollbackSpec(sv Service, to Revision) appspec.Spec {
 	spec := s.withoutTakenRoutes(sv, s.withCurrentProject(sv.Spec, to.Spec))
+	if s.AtLevel() >= SafeDefaultsLevel {
+		spec = spec.WithProtectionsOf(sv.Spec)
+	}
 	spec.EnvSet = sv.Spec.EnvSet
 	return s.WithCurrentBackups(s.withCurrentScopes(sv.Spec, spec))
 }
 
 // checkRollBack returns why a user cannot roll a service back to a revision, or nil.
 func (s *State) checkRollBack(sv Service, to Revision) error {
-	return cmp.Or(s.checkRollbackUnambiguous(sv.Name, to), s.checkRollbackShares(s.rollbackSpec(sv, to), to.Number))
+	return cmp.Or(s.checkRollbackUnambiguous(sv.Name, to), s.checkRollbackShares(s.RollbackSpec(sv, to), to.Number))
 }
 
 // rollBack adds a revision like to. With b.Failed, the newest one has failed unless it was rolled out.
 func (d *draft) rollBack(s *Service, b RollBack, to Revision) {
 	newest := s.Newest()
 	was := s.Spec
-	spec := d.rollbackSpec(*s, to)
+	spec := d.RollbackSpec(*s, to)
 
 	if b.Failed && (d.AtLevel() < DeploymentLevel || newest.Outcome == Rolling) {
 		s.Revisions = slices.Clone(s.Revisions)
@@ -225,8 +236,7 @@ func (d *draft) rollBack(s *Service, b RollBack, to Revision) {
 		s.forgetDownContainers(build)
 	}
 
-	marks := to.Marks
-	marks.AllowsWorker = marks.AllowsWorker || newest.Marks.AllowsWorker // to may be older than that mark
+	marks := to.Marks.WithLasting(newest.Marks)
 	d.addRevision(s, Revision{Number: newest.Number + 1, Build: build, BeforeFrom: beforeFrom, Spec: spec,
 		Marks: marks, ImageID: to.ImageID, Fingerprint: to.Fingerprint, Digest: to.Digest,
 		By: truncate(b.By), Why: d.truncateReason(b.Reason), From: b.To})

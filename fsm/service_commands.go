@@ -160,9 +160,7 @@ func (p PutService) put(d *draft) (any, error) {
 		return nil, nil
 	}
 	if same && !old.Removing {
-		if p.Marks.AllowsWorker {
-			d.allowWorker(old.Name)
-		}
+		d.addLastingMarks(old, p.Marks)
 		return nil, nil
 	}
 
@@ -338,15 +336,16 @@ func (c PauseWorker) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-// allowWorker adds SpecMarks.AllowsWorker to a service that an apply leaves unchanged.
-func (d *draft) allowWorker(name string) {
-	s, err := d.editService(name)
-	if err != nil || s.Newest().Marks.AllowsWorker {
+// addLastingMarks marks a service that an apply leaves unchanged.
+func (d *draft) addLastingMarks(sv Service, added appspec.SpecMarks) {
+	marks := sv.Newest().Marks.WithLasting(added)
+	if marks == sv.Newest().Marks {
 		return
 	}
 
+	s, _ := d.editService(sv.Name) // it exists
 	s.Revisions = slices.Clone(s.Revisions)
-	s.Revisions[len(s.Revisions)-1].Marks.AllowsWorker = true
+	s.Revisions[len(s.Revisions)-1].Marks = marks
 	d.updateSize(s)
 	d.Changed = d.index
 }

@@ -81,6 +81,7 @@ func (c *Client) check(ctx context.Context, specs []appspec.Spec, parameters url
 
 // encodeSource puts the source of a spec into the query, because the body has only the keys of a spec file.
 func encodeSource(q url.Values, spec appspec.Spec) {
+	q.Set("mark_safe_defaults", "1") // this client has them, whatever the spec is
 	if spec.Source.DefaultScale && spec.Scale.Max == plan.DefaultMax(spec) {
 		q.Set("default_scale", "1")
 	}
@@ -113,7 +114,7 @@ func DecodeSource(q url.Values) appspec.SpecSource {
 		DataFrom:      q.Get("data_from"),
 		Marks: appspec.SpecMarks{
 			Compose: q.Get("mark_compose") == "1", GuessedCheck: q.Get("mark_guessed_check") == "1",
-			AllowsWorker: q.Get("mark_allows_worker") == "1",
+			AllowsWorker: q.Get("mark_allows_worker") == "1", SafeDefaults: q.Get("mark_safe_defaults") == "1",
 		},
 	}
 }

@@ -168,6 +168,16 @@ type SpecMarks struct {
 	GuessedCheck bool `json:"guessed_check,omitempty"`
 	// AllowsWorker is set if the file does not ask for StartFirst, which earlier conversions left out of the spec.
 	AllowsWorker bool `json:"allows_worker,omitempty" level:"22"`
+	// SafeDefaults is set once an orchctl of 2.0.0 or later has applied the service.
+	SafeDefaults bool `json:"safe_defaults,omitempty" level:"23"`
+}
+
+// WithLasting returns m with those marks of other that are about the service, and not about one of its revisions.
+// An unchanged apply stores them, and a rollback keeps them.
+func (m SpecMarks) WithLasting(other SpecMarks) SpecMarks {
+	m.AllowsWorker = m.AllowsWorker || other.AllowsWorker
+	m.SafeDefaults = m.SafeDefaults || other.SafeDefaults
+	return m
 }
 
 // The values of Spec.Pull; empty is PullMissing.

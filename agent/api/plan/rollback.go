@@ -16,7 +16,7 @@ type RolledBack struct {
 	Service string `json:"service"`
 	Left    uint64 `json:"left"`
 	To      uint64 `json:"to"`
-	// Warning says which access rules, volumes and secrets the rollback changes, and what it means for backups.
+	// Warning says which protections stay, which volumes and secrets change, and what that means for backups.
 	Warning string `json:"warning,omitempty"`
 }
 
@@ -55,23 +55,36 @@ func describeRollback(v *fsm.State, sv fsm.Service, to uint64, parse AllowParser
 			if slices.ContainsFunc(sv.Revisions, func(r fsm.Revision) bool { return r.DataRestored }) {
 				since = " since its data was rolled back"
 			}
-			return RolledBack{}, fmt.Errorf("%w: service %s has no good revision%s that differs from the current "+
+			err := fmt.Errorf("%w: service %s has no good revision%s that differs from the current "+
 				"one (%d): choose one from 'orchctl history %[2]s' and pass it with --to",
 				fsm.ErrOutOfRange, sv.Name, since, sv.Newest().Number)
+			if good, ok := sv.LastGood(); ok {
+				err = withAdvice(err, keptProtectionsWarning(v, sv, good))
+			}
+			return RolledBack{}, err
 		}
 
 		to = target.Number
 	}
 
-	warnings := slices.DeleteFunc([]string{accessRollbackWarning(sv, to, parse)}, func(s string) bool { return s == "" })
-	if i := slices.IndexFunc(sv.Revisions, func(r fsm.Revision) bool { return r.Number == to }); i >= 0 {
+	var warnings []string
+	if target, kept := findRevision(sv, to); kept {
+		if warning := accessRollbackWarning(v, sv, target, parse); warning != "" {
+			warnings = append(warnings, warning)
+		}
 		after, _ := Try(v, fsm.RollBack{Service: sv.Name, Left: sv.Newest().Number, To: to})
-		warnings = append(warnings, backupRollbackWarnings(v, after, sv.Revisions[i].Spec)...)
-		next, _ := after.Service(sv.Name)
-		warnings = append(warnings, rollbackRisks(sv.Spec, next.Spec)...)
+		warnings = append(warnings, backupRollbackWarnings(v, after, target.Spec)...)
+		warnings = append(warnings, rollbackRisks(sv.Spec, v.RollbackSpec(sv, target))...)
 	}
 
 	return RolledBack{Service: sv.Name, Left: sv.Newest().Number, To: to, Warning: strings.Join(warnings, "; ")}, nil
+}
+
+func findRevision(sv fsm.Service, number uint64) (fsm.Revision, bool) {
+	if i := slices.IndexFunc(sv.Revisions, func(r fsm.Revision) bool { return r.Number == number }); i >= 0 {
+		return sv.Revisions[i], true
+	}
+	return fsm.Revision{}, false
 }
 
 // Rollback returns what a rollback to a revision would do; 0 selects the previous good one.
@@ -85,7 +98,7 @@ func planRollback(v *fsm.State, sv fsm.Service, to uint64, parse AllowParser) (p
 	if p.RolledBack, err = describeRollback(v, sv, to, parse); err != nil {
 		return p, err
 	}
-	if p.To == p.Left || !slices.ContainsFunc(sv.Revisions, func(r fsm.Revision) bool { return r.Number == p.To }) {
+	if _, kept := findRevision(sv, p.To); !kept || p.To == p.Left {
 		return p, fmt.Errorf("%w: service %s has no earlier revision %d; run 'orchctl history %[2]s' to list its revisions", ErrBadRequest, sv.Name, to)
 	}
 	after, err := Try(v, fsm.RollBack{Service: sv.Name, Left: p.Left, To: p.To})

@@ -62,7 +62,7 @@ func ProjectRollback(v *fsm.State, project string, number uint64, atomic bool, n
 		to, err = v.DefaultRollback(project)
 	}
 	if err != nil {
-		return p, withAdvice(err, variablesWarning(v, h))
+		return p, withAdvice(err, cmp.Or(variablesWarning(v, h), latestProtectionsAdvice(v, h)))
 	}
 
 	w := v.WayBack(project, to, now.Cluster)
@@ -171,5 +171,6 @@ func planServices(v *fsm.State, h fsm.ProjectHistory, to fsm.Deployment, steps f
 		service.Update = nil
 		p.Services = append(p.Services, service)
 	}
+	p.Warnings = unchangedProtectionsWarnings(v, to, steps.Return)
 	return p
 }

@@ -140,11 +140,13 @@ func Service(v *fsm.State, spec appspec.Spec, image fsm.Image, restart bool, par
 
 	applied, _ := after.Service(spec.Name)
 	p.Worker = applied.IsWorker()
-	p.StoresMarks = p.Idle() && storesWorkerMark(v, spec)
+	p.StoresMarks = p.Idle() && (storesWorkerMark(v, spec) || storesSafeDefaultsMark(v, spec))
 
 	renew := restart || retagged || !appspec.SameContainers(sv.Spec, spec)
 	p.planRows(v, after, spec, renew)
-	p.AccessWarnings = append(p.AccessWarnings, failedUpdateWarnings(sv, spec, renew || p.runsBefore(), parse)...)
+	if v.AtLevel() < fsm.SafeDefaultsLevel { // from then on, a rollback keeps the rules
+		p.AccessWarnings = append(p.AccessWarnings, failedUpdateWarnings(sv, spec, renew || p.runsBefore(), parse)...)
+	}
 	return p
 }
 

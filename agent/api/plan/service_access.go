@@ -59,19 +59,18 @@ func failedUpdateWarnings(sv fsm.Service, spec appspec.Spec, startsContainers bo
 	if loosened == "" || !mayFail {
 		return nil
 	}
-	return []string{fmt.Sprintf("if this update fails, it is rolled back to revision %d, which %s; to prevent that, first apply only the access rules",
+	return []string{fmt.Sprintf("if this update fails, it is rolled back to revision %d, which %s; "+
+		"to prevent that, run 'orchctl upgrade --finish', or first apply only the access rules",
 		target.Number, loosened)}
 }
 
-// accessRollbackWarning says which access rules a rollback undoes, or returns "".
-func accessRollbackWarning(sv fsm.Service, to uint64, parse AllowParser) string {
-	for _, r := range sv.Revisions {
-		if r.Number != to {
-			continue
-		}
-		if loosened := loosenedAccess(sv.Spec, r.Spec, parse); loosened != "" {
-			return fmt.Sprintf("revision %d %s: apply a spec with the access rules that you want", to, loosened)
-		}
+// accessRollbackWarning says which protections a rollback keeps, or below fsm.SafeDefaultsLevel which it undoes.
+func accessRollbackWarning(v *fsm.State, sv fsm.Service, target fsm.Revision, parse AllowParser) string {
+	if v.AtLevel() >= fsm.SafeDefaultsLevel {
+		return keptProtectionsWarning(v, sv, target)
+	}
+	if loosened := loosenedAccess(sv.Spec, target.Spec, parse); loosened != "" {
+		return fmt.Sprintf("revision %d %s: apply a spec with the access rules that you want", target.Number, loosened)
 	}
 	return ""
 }

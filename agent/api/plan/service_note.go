@@ -120,10 +120,18 @@ func storesWorkerMark(v *fsm.State, spec appspec.Spec) bool {
 	return isMissing && v.AtLevel() >= fsm.ExplicitSettingsLevel
 }
 
+// storesSafeDefaultsMark reports whether an apply of an unchanged spec would still store SafeDefaults.
+func storesSafeDefaultsMark(v *fsm.State, spec appspec.Spec) bool {
+	sv, exists := v.Service(spec.Name)
+	isMissing := exists && spec.Source.Marks.SafeDefaults && !sv.Newest().Marks.SafeDefaults
+	return isMissing && v.AtLevel() >= fsm.SafeDefaultsLevel
+}
+
 // workerNote explains the order of a worker's update, and names the way out.
 func workerNote(v *fsm.State, spec appspec.Spec, p Plan) string {
 	replaces := slices.ContainsFunc(p.Rows, func(row PlanRow) bool { return row.Action == "renew" })
-	if !p.Worker || !(replaces || p.StoresMarks) {
+	becomesWorker := p.StoresMarks && storesWorkerMark(v, spec)
+	if !p.Worker || !(replaces || becomesWorker) {
 		return ""
 	}
 

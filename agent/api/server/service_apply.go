@@ -145,6 +145,7 @@ func (s *Server) putCommand(r *http.Request, spec appspec.Spec, image fsm.Image,
 	if level >= fsm.DeploymentLevel {
 		c.Marks = spec.Source.Marks
 		c.Marks.AllowsWorker = c.Marks.AllowsWorker && level >= fsm.ExplicitSettingsLevel
+		c.Marks.SafeDefaults = c.Marks.SafeDefaults && level >= fsm.SafeDefaultsLevel
 	}
 
 	return c

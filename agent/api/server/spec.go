@@ -74,6 +74,10 @@ func (s *Server) readSpec(w http.ResponseWriter, r *http.Request) (appspec.Spec,
 	}
 
 	v, restored := s.view(), r.URL.Query().Get("shadowed") == "1"
+	if err := checkClientRelease(v, r, spec); err != nil && !restored {
+		return spec, err
+	}
+
 	spec, err = plan.Resolve(v, spec, plan.ResolveOptions{Restored: restored, KeepProject: r.URL.Query().Get("keep_project") == "1"})
 	if err == nil && !restored {
 		spec, err = s.unsealRenamedEnv(v, spec)

@@ -122,6 +122,7 @@ func (a *applier) followRollback(p api.ProjectRollbackPlan) error {
 	project := p.Project
 	a.locks.waiting.Store(true)
 	fmt.Fprintf(a.Stderr, "the apply has failed: rolling project %s back to deployment %d\n", project, p.To)
+	a.printRollbackWarnings(p)
 	outcome := fmt.Sprintf("project %s was rolled back to deployment %d", project, p.To)
 	err := await.ProjectRollback(a.ctx, a.Session, a.client, p, a.waitLimit)
 	if err != nil && a.ctx.Err() != nil {

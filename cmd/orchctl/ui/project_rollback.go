@@ -8,6 +8,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/app/deployment"
+	"orch/cmd/orchctl/apply"
 	"orch/cmd/orchctl/cli"
 	"orch/fsm"
 )
@@ -103,6 +104,9 @@ func (p *preview) planProjectRollback(ctx context.Context, s state, rollBack rol
 	project, number := p.request.Project, p.request.Deployment
 	dryRun := api.ProjectRollbackRequest{To: number, Volumes: volumes, Dry: true}
 	if plan, err = rollBack(s.node.client, ctx, project, dryRun); err != nil {
+		return plan, err
+	}
+	if err := apply.CheckProtections(ctx, s.node.client, plan.Services...); err != nil {
 		return plan, err
 	}
 	if plan.Idle {

@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/apply"
 	"orch/cmd/orchctl/cli"
 )
 
@@ -109,6 +110,10 @@ func (p *preview) planRollback(ctx context.Context, s state) error {
 
 	plan, err := s.node.client.PlanRollback(ctx, sv.Name, p.request.Revision)
 	if err != nil {
+		return err
+	}
+
+	if err := apply.CheckProtections(ctx, s.node.client, plan); err != nil {
 		return err
 	}
 

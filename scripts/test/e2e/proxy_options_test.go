@@ -105,9 +105,12 @@ func TestProxyOptionsThroughEveryNode(t *testing.T) {
 		}
 	}
 	c.checkRateLimit(open)
-	if out := c.ctl("rollback", "acts", "--to", "1", "--wait", "0", "-o", "json"); !strings.Contains(out, "no allow") {
-		t.Errorf("a rollback that drops allow gave no warning:\n%s", out)
+	out := c.ctl("rollback", "acts", "--to", "1", "--wait", "0", "-o", "json")
+	if !strings.Contains(out, "changes them: allow") {
+		t.Errorf("the rollback does not say that allow stays:\n%s", out)
 	}
+	c.awaitCurl(first, "200", "--interface", "127.0.0.2") // the rate limit is gone
+	c.expectCurl(first, "403", "--interface", "127.0.0.4")
 	c.ctl("rollback", "acts", "--to", "2", "--wait", "0")
 	waitForRevision(t, stepContext(t, ctx, 2*time.Minute), first, "acts", 5, "good")
 	after, err := first.PS(ctx)

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -58,11 +59,30 @@ func deployWithRelease(t *testing.T, release string) *releasedProject {
 	return p
 }
 
+func (p *releasedProject) runAsReleased(args ...string) (string, error) {
+	cmd := exec.CommandContext(p.ctx, p.orchctl, append([]string{"--addr", p.via.Socket}, args...)...)
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+func (p *releasedProject) mustRunAsReleased(args ...string) {
+	p.t.Helper()
+	if out, err := p.runAsReleased(args...); err != nil {
+		p.t.Fatalf("the released orchctl %v: %v\n%s", args, err, out)
+	}
+}
+
 func (p *releasedProject) applyAsReleased() {
 	p.t.Helper()
-	cmd := exec.CommandContext(p.ctx, p.orchctl, append([]string{"--addr", p.via.Socket}, p.applyArgs...)...)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		p.t.Fatalf("the released orchctl: %v\n%s", err, out)
+	p.mustRunAsReleased(p.applyArgs...)
+}
+
+// expectReleasedApplyRefused is for a project that this orchctl has applied since the upgrade was finished.
+func (p *releasedProject) expectReleasedApplyRefused() {
+	p.t.Helper()
+	out, err := p.runAsReleased(append(slices.Clone(p.applyArgs), "--force")...)
+	if err == nil || !strings.Contains(strings.Join(strings.Fields(out), " "), "install orchctl 2.0.0") {
+		p.t.Errorf("the released orchctl: error = %v, want a refusal that names the version:\n%s", err, out)
 	}
 }
 
@@ -94,8 +114,8 @@ func (p *releasedProject) checkSameContainers() {
 	}
 }
 
-// A project that the third release deployed keeps its containers through the upgrade, whichever
-// orchctl applies the unchanged file through whichever node.
+// A project that the third release deployed keeps its containers through the upgrade, through whichever
+// node the unchanged file is applied.
 func TestUpgradeKeepsComposeProject(t *testing.T) {
 	p := deployWithRelease(t, thirdRelease)
 	p.upgradeAll()
@@ -105,7 +125,7 @@ func TestUpgradeKeepsComposeProject(t *testing.T) {
 
 	p.finishUpgrade()
 	p.expectOutput("service client", p.applyArgs...)
-	p.applyAsReleased()
+	p.expectReleasedApplyRefused()
 	p.checkSameContainers()
 }
 
@@ -117,8 +137,8 @@ func TestUpgradeFromFourthRelease(t *testing.T) {
 	p.expectRejected("upgrade", "rollback", "-p", "shop", "--yes")
 	p.finishUpgrade()
 	p.awaitSuccess(`"command": "upgrade"`, "history", "-p", "shop", "-o", "json")
-	p.expectOutput("nothing changes", p.applyArgs...)
 	p.applyAsReleased()
+	p.expectOutput("nothing changes", p.applyArgs...)
 
 	file, err := os.ReadFile(p.file)
 	p.must(err)
@@ -172,6 +192,24 @@ func TestUpgradeFromLastRelease(t *testing.T) {
 	p.upgradeFromSnapshot(oldNode)
 	p.finishUpgrade()
 	p.checkHistory()
+	p.checkReleasedOrchctl()
+}
+
+// checkReleasedOrchctl checks that the released orchctl applies the file only until this one has, and that its other
+// commands go on working.
+func (p *releasedProject) checkReleasedOrchctl() {
+	p.t.Helper()
+	p.applyAsReleased()
+	p.before = p.describeContainers(2)
+
+	p.expectOutput("nothing changes", p.applyArgs...)
+	p.expectReleasedApplyRefused()
+	p.checkSameContainers()
+
+	p.mustRunAsReleased("ps")
+	p.mustRunAsReleased("restart", "client", "--wait", "2m")
+	p.mustRunAsReleased("rollback", "-p", "shop", "--to", "1", "--yes", "--wait", "2m")
+	p.expectReleasedApplyRefused()
 }
 
 // deployAndRollBack adds deployments through both nodes, and with both releases of orchctl.

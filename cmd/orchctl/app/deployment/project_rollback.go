@@ -75,7 +75,14 @@ func (r *projectRollback) resolveVolumes(ctx context.Context) error {
 func (r projectRollback) plan() (api.ProjectRollbackPlan, error) {
 	request := r.ProjectRollbackRequest
 	request.Dry = true
-	return r.send(request)
+	p, err := r.send(request)
+	if err != nil {
+		return p, err
+	}
+
+	ctx, cancel := context.WithTimeout(r.cmd.Context(), r.Timeout)
+	defer cancel()
+	return p, apply.CheckProtections(ctx, r.client, p.Services...)
 }
 
 // commit begins the rollback of a plan.

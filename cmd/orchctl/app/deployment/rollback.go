@@ -43,6 +43,8 @@ finished.
 For a service, it first shows what changes. In a terminal, it asks for confirmation if volumes or
 secrets change. Without a terminal it warns and continues.
 
+A rollback removes no protection: the current allow, deny, basic_auth and private stay.
+
 If one of several services cannot be rolled back, none is. The command names the project's other
 services that still run an image that it leaves.`,
 		Example: "  orchctl rollback\n  orchctl rollback -p shop --with-data --to 7\n" +
@@ -104,6 +106,10 @@ func (a invocation) confirmRollbacks(cmd *cobra.Command, services []string, to u
 	err := a.ForEachService(cmd, services, func(ctx context.Context, c *api.Client, name string) error {
 		p, err := c.PlanRollback(ctx, name, to)
 		if err != nil {
+			return err
+		}
+
+		if err := apply.CheckProtections(ctx, c, p); err != nil {
 			return err
 		}
 

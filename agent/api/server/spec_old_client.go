@@ -1,0 +1,30 @@
+package server
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+
+	"orch/agent/api"
+	"orch/fsm"
+	"orch/fsm/appspec"
+)
+
+// checkClientRelease refuses the spec of an orchctl of 1.0.0 for a service that a later one has applied. It would drop
+// what the later one derives from the same file.
+func checkClientRelease(v *fsm.State, r *http.Request, spec appspec.Spec) error {
+	sv, _ := v.Service(spec.Name)
+	if !sv.Newest().Marks.SafeDefaults || spec.Source.Marks.SafeDefaults || !hasOrchctlHeaders(r) {
+		return nil
+	}
+
+	return fmt.Errorf("%w: this orchctl would drop protections of service %s, which a newer one has applied: "+
+		"install orchctl 2.0.0 or later (a program that uses the API only needs to send a Content-Type)",
+		api.ErrBadRequest, spec.Name)
+}
+
+// hasOrchctlHeaders tells orchctl from other programs. That of 1.0.0 sends no version, but unlike nearly every other
+// client it has Go's default user agent, and posts JSON without a content type.
+func hasOrchctlHeaders(r *http.Request) bool {
+	return strings.HasPrefix(r.UserAgent(), "Go-http-client/") && r.Header.Get("Content-Type") == ""
+}
