@@ -33,6 +33,11 @@ const (
 	CauseExitZero      CauseCode = "exit-zero"      // the container has exited with code 0
 	CauseKilled        CauseCode = "killed"         // the container has outlasted its grace period
 
+	// These mark a container that serves although it has not passed its optional health command. The check is
+	// pending for as long as Docker would call the container starting.
+	CauseCheckPending     CauseCode = "check-pending"
+	CauseCheckNeverPassed CauseCode = "check-never-passed"
+
 	CauseCopyInterrupted CauseCode = "copy-interrupted" // by another operation, such as an update or a move
 	CauseTooFewRequests  CauseCode = "too-few-requests" // a rollout succeeded without a verdict on its responses
 

@@ -246,6 +246,9 @@ func (s SetStatus) apply(d *draft) (any, error) {
 		kind = "healthy"
 		r.Recovering = r.Recovering && r.Desired != Running
 	}
+	if d.AtLevel() >= SafeDefaultsLevel && r.UnpassedCheck() != "" {
+		kind = eventServing
+	}
 	d.addRowEvent(kind, r, s.Code, s.Reason)
 	return nil, nil
 }

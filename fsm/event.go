@@ -47,7 +47,7 @@ const EventOOMKilled = "oom-killed"
 func IsHealthEvent(kind string) bool {
 	switch kind {
 	case "died", "back-off", "relaunched", "port-taken", "healthy", "unhealthy", "silent", "ready", "unready",
-		EventOOMKilled, EventFailing, eventFailingEnded:
+		EventOOMKilled, EventFailing, eventFailingEnded, eventServing:
 		return true
 	}
 	return false

@@ -58,6 +58,19 @@ func (c Container) IsHealthy() bool { return c.Status && !c.isMarkedUnhealthy() 
 // unresponsive since.
 func (c Container) isMarkedUnhealthy() bool { return c.UnhealthySince != 0 }
 
+// UnpassedCheck returns CauseCheckPending or CauseCheckNeverPassed for a row that counts as healthy although it
+// has not passed its check, and otherwise "". Reason then says how the check fails.
+func (c Container) UnpassedCheck() CauseCode {
+	isMarked := c.Code == CauseCheckPending || c.Code == CauseCheckNeverPassed
+	if isMarked && c.PassesCheck() {
+		return c.Code
+	}
+	return ""
+}
+
+// eventServing takes the place of the event "healthy" for a row with an UnpassedCheck.
+const eventServing = "serving"
+
 // StableFor returns how long (ms) a container must be healthy before its failure count is reset.
 func (sv Service) StableFor() int64 {
 	return max(StableAfter, time.Duration(sv.Spec.Rollout.Steady).Milliseconds())

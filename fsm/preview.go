@@ -468,7 +468,7 @@ func (s *State) repeatsSleepEvent(sv Service, e Event) bool {
 	switch e.Kind {
 	case "draining", "stopping", "stopped":
 		return sv.Asleep
-	case "placed", "healthy", "ready":
+	case "placed", "healthy", eventServing, "ready":
 		p, _ := s.Project(sv.Spec.Project)
 		row, _ := s.Container(sv.Name, e.Number)
 		woke := p.Preview.Sleep.Woke

@@ -153,6 +153,8 @@ func (r Row) withState(v *fsm.State, c fsm.Container, now int64) Row {
 		r.Code = fsm.CauseOther
 	case r.State == StateUnhealthy && c.Health() == fsm.RowFailingRequests:
 		r.Reason, r.Code = c.FailingReason(), fsm.CauseOther
+	case c.UnpassedCheck() != "":
+		r.Reason = unpassedCheckReason(c)
 	case stopsAsUnhealthy(c) && r.State == StateStopping:
 		r.Reason, r.Code = r.LastRestart.Reason, fsm.CauseOther
 	case r.State == StateUnknown:
@@ -262,6 +264,10 @@ func ContainerState(v *fsm.State, sv fsm.Service, c fsm.Container, now int64) St
 		return StateUnhealthy
 	case c.Observed == fsm.Running && sv.SpecOf(c).RunOnce:
 		return StateRunning
+	case c.UnpassedCheck() == fsm.CauseCheckPending:
+		return StateStarting
+	case c.UnpassedCheck() == fsm.CauseCheckNeverPassed:
+		return StateUnhealthy
 	case health == fsm.RowHealthy:
 		return StateHealthy
 	case health != fsm.RowStarting, v.AtLevel() < fsm.ProjectLevel && isPastStart(sv, c, now):

@@ -28,6 +28,8 @@ type ServiceStatus struct {
 	Scaling string `json:"scaling,omitempty"`
 	// Degraded counts responsive containers on dead nodes. They are not included in Healthy.
 	Degraded int `json:"degraded,omitempty"`
+	// UnpassedCheck is set while containers serve that have not passed their health check.
+	UnpassedCheck *UnpassedCheck `json:"unpassed_check,omitempty"`
 	// Completed is set if its containers have exited with code 0. Desired does not count them.
 	Completed bool `json:"completed,omitempty"`
 	// Rollout is the latest rollout, if it is in progress or has failed.
@@ -140,7 +142,7 @@ func Services(v *fsm.State, now int64) []ServiceStatus {
 			Turn: s.Turn, RequestsInWindow: s.Requests(now, window), ScaleReason: s.Decision.Reason, Rollout: rolloutOf(s),
 			Ports: v.PublishedPorts(s), Project: s.Spec.Project, Preview: v.IsPreview(s.Spec.Project), Image: s.Spec.Image, Created: TimeOf(s.Added),
 			Ready: len(slices.DeleteFunc(ready, v.Degraded)), Routes: s.Spec.Routes, ContainerPort: knownPort(s.Spec),
-			Worker: s.IsWorker(),
+			Worker: s.IsWorker(), UnpassedCheck: unpassedCheckOf(v, s),
 		}.withLifecycle(v, s).withState(v, s, now))
 	}
 	return out
@@ -208,6 +210,9 @@ func serviceState(v *fsm.State, sv fsm.Service, s ServiceStatus, now int64) (_ S
 	if i := slices.IndexFunc(rows, func(c fsm.Container) bool { return c.UnreadyReason != "" }); i >= 0 && s.Ready == 0 && s.Healthy > 0 {
 		return StateUnhealthy, causeOf(i)
 	}
+	if i := slices.IndexFunc(rows, hasNeverPassed); i >= 0 {
+		return StateUnhealthy, causeOf(i)
+	}
 
 	switch wait, blocked := v.DependencyWait(sv); {
 	case blocked, wait != "" && newest.Outcome != fsm.Failed:
@@ -216,6 +221,8 @@ func serviceState(v *fsm.State, sv fsm.Service, s ServiceStatus, now int64) (_ S
 		return StateFailed, DisplayRowReason(newest.Reason)
 	case newest.Outcome == fsm.Failed && s.Healthy < s.Desired:
 		return StateUnhealthy, DisplayRowReason(newest.Reason)
+	case s.UnpassedCheck != nil:
+		return StateUpdating, s.UnpassedCheck.Describe(sv.Name)
 	case newest.Outcome == fsm.Rolling || s.Healthy < s.Desired || len(rows) == 0:
 		return StateUpdating, ""
 	}

@@ -137,8 +137,27 @@ func (rp *repairPlanner) relaunch(row fsm.Container, node string, port, failures
 		Reason: reason, Code: code}, reason)
 }
 
+// markHealthy puts a row into rotation, and records whether it has yet to pass its check.
 func (rp *repairPlanner) markHealthy(row fsm.Container) {
-	rp.add(fsm.SetStatus{Row: row.Row(), Status: true}, "healthy")
+	code := rp.unpassedCheck(row)
+	if code == "" {
+		rp.add(fsm.SetStatus{Row: row.Row(), Status: true}, "healthy")
+		return
+	}
+
+	reason := rp.History(row).UnpassedReason()
+	rp.add(fsm.SetStatus{Row: row.Row(), Status: true, Reason: reason, Code: code}, reason)
+}
+
+// unpassedCheck returns what a row's UnpassedCheck should be. An older leader would never clear it.
+func (rp *repairPlanner) unpassedCheck(row fsm.Container) fsm.CauseCode {
+	h := rp.History(row)
+	if h.UnpassedReason() == "" || rp.v.AtLevel() < fsm.SafeDefaultsLevel {
+		return ""
+	}
+
+	sv, _ := rp.v.Service(row.Service)
+	return h.UnpassedCheck(sv.SpecOf(row).Health)
 }
 
 func (rp *repairPlanner) takeOutOfRotation(row fsm.Container, code fsm.CauseCode, reason string) {

@@ -49,24 +49,53 @@ func (c *Control) checkHealth(ctx context.Context, v *fsm.State, row fsm.Contain
 		return nil
 	case row.Node == c.cfg.Node && !s.ChecksByCommand():
 	case row.Node == c.cfg.Node:
-		if err := c.runHealthCommand(ctx, row, s); !errors.Is(err, ErrNoHealthCommand) {
-			return err
-		}
-		if s.Health.Type = cmp.Or(s.Health.Fallback, appspec.HealthNone); s.Health.Type == appspec.HealthNone {
-			return nil
-		}
-
-		err := c.probeHealthPort(ctx, v, row, sv, s)
-		if unhealthy := (*probe.Unhealthy)(nil); errors.As(err, &unhealthy) {
-			unhealthy.Code, unhealthy.Reason = fsm.CauseFallback, "health.fallback: "+unhealthy.Reason
-		}
-
-		return err
+		return c.checkByCommand(ctx, v, row, sv)
 	default:
 		return c.probeFromOwner(ctx, row, sv)
 	}
 
 	return c.probeHealthPort(ctx, v, row, sv, s)
+}
+
+// checkByCommand runs the health command of a row on this node, or health.fallback if there is none to run.
+func (c *Control) checkByCommand(ctx context.Context, v *fsm.State, row fsm.Container, sv fsm.Service) error {
+	s := sv.SpecOf(row)
+	commandErr := c.runHealthCommand(ctx, row, s)
+	if !errors.Is(commandErr, ErrNoHealthCommand) && !isMissingProgram(commandErr) {
+		return commandErr
+	}
+
+	if err := c.runFallback(ctx, v, row, sv, s); err != nil {
+		return err
+	}
+	if isMissingProgram(commandErr) && v.AtLevel() >= fsm.SafeDefaultsLevel { // an older leader would see a failure
+		return commandErr
+	}
+	return nil
+}
+
+func (c *Control) runFallback(ctx context.Context, v *fsm.State, row fsm.Container, sv fsm.Service,
+	s appspec.Spec) error {
+	s.Health.Type = cmp.Or(s.Health.Fallback, appspec.HealthNone)
+	if s.Health.Type == appspec.HealthNone {
+		return nil
+	}
+
+	err := c.probeHealthPort(ctx, v, row, sv, s)
+	if unhealthy, ok := errors.AsType[*probe.Unhealthy](err); ok {
+		unhealthy.Code, unhealthy.Reason = fsm.CauseFallback, "health.fallback: "+unhealthy.Reason
+	}
+	return err
+}
+
+func isMissingProgram(err error) bool { return probe.ResultOf(err).Code == health.CauseMissingProgram }
+
+// ignoreMissingProgram is for callers that only need to know whether a container may serve.
+func ignoreMissingProgram(err error) error {
+	if isMissingProgram(err) {
+		return nil
+	}
+	return err
 }
 
 // checksOnOwner reports whether only a container's own node can run its health check.
@@ -75,7 +104,7 @@ func checksOnOwner(s appspec.Spec) bool {
 }
 
 // runHealthCommand runs the health command of a row on this node. own is the spec of its build. It
-// returns ErrNoHealthCommand if health.fallback applies.
+// returns ErrNoHealthCommand, or a failure with health.CauseMissingProgram, if health.fallback applies.
 func (c *Control) runHealthCommand(ctx context.Context, row fsm.Container, own appspec.Spec) error {
 	timeout, name := c.probeTimeout(own), "health.command"
 	if own.HealthType() == appspec.HealthImage {
@@ -89,10 +118,14 @@ func (c *Control) runHealthCommand(ctx context.Context, row fsm.Container, own a
 		return err
 	case err != nil:
 		return fmt.Errorf("%w: %w", errProbeUnavailable, err)
-	case !result.TimedOut && (result.Code == exitNotExecutable || result.Code == exitNotFound) && own.Health.IgnoreAfter != 0:
-		return ErrNoHealthCommand
 	}
-	return unlessCanceled(ctx, result.failure(name, timeout))
+
+	err = result.failure(name, timeout)
+	cannotRun := !result.TimedOut && (result.Code == exitNotExecutable || result.Code == exitNotFound)
+	if unhealthy, ok := errors.AsType[*probe.Unhealthy](err); ok && cannotRun && own.Health.IgnoreAfter != 0 {
+		unhealthy.Code = health.CauseMissingProgram
+	}
+	return unlessCanceled(ctx, err)
 }
 
 // unlessCanceled returns the result of a check that ran under ctx. A check that was canceled, for

@@ -472,6 +472,8 @@ func (h *healthChecker) scheduleNextProbe(w *rowWatch, sv fsm.Service, now time.
 		interval = max(interval, slowProbeInterval)
 	case w.history.Verdict == health.Timeout, age < sv.Spec.SteadyFor():
 		return
+	case w.row.UnpassedCheck() == fsm.CauseCheckPending: // a command may be waiting for the result
+		interval = min(interval, slowProbeInterval)
 	case w.history.Passes():
 		interval = max(interval, w.rateLimit.delayAt(now))
 	case w.history.Failures == s.Health.Failures: // the next check shows whether it fails alone

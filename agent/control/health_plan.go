@@ -48,6 +48,9 @@ func planHealth(v *fsm.State, observations map[rowKey]health.History, now int64,
 // planRunning does for a running row what the table of package health says. Only the checks of this term count.
 func (rp *repairPlanner) planRunning(row fsm.Container, sv fsm.Service) {
 	if row.PassesCheck() && rp.History(row).Passes() { // nearly every row, in every pass
+		if rp.unpassedCheck(row) != row.UnpassedCheck() {
+			rp.markHealthy(row)
+		}
 		return
 	}
 

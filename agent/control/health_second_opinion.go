@@ -23,7 +23,7 @@ func (h *healthChecker) secondOpinion(ctx context.Context, v *fsm.State, row fsm
 		err = h.probeFromOwner(ctx, row, sv)
 	}
 	switch {
-	case err == nil:
+	case ignoreMissingProgram(err) == nil:
 		return health.OwnerDisagrees
 	case errors.Is(err, errProbeUnavailable):
 		return health.OwnerUnreachable

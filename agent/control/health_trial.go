@@ -72,11 +72,11 @@ func (c *Control) runHealthTrial(ctx context.Context, v *fsm.State, row fsm.Cont
 		return c.cfg.CheckFrom(ctx, row, newHealthCheck)
 	}
 
-	err := c.checkHealth(ctx, v, passed, sv)
+	err := ignoreMissingProgram(c.checkHealth(ctx, v, passed, sv))
 	// Some failures are tolerated, but only as long as the check has never passed.
 	unhealthy, failed := errors.AsType[*probe.Unhealthy](err)
 	if failed && (unhealthy.DefaultPathMissing || health.HasOptionalCommand(s)) {
-		if failedBefore, _ := isCheckFailure(c.checkHealth(ctx, v, row, sv)); failedBefore {
+		if failedBefore, _ := isCheckFailure(ignoreMissingProgram(c.checkHealth(ctx, v, row, sv))); failedBefore {
 			err = nil
 		}
 	}

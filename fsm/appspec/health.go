@@ -71,6 +71,12 @@ func (s Spec) UsesDefaultHealthCheck() bool {
 	return s.Health.Type == "" && s.Health.Path == defaultHealthPath
 }
 
+// IgnoresHealthPath reports whether the spec names a path, but leaves the check's type to a protocol that uses none.
+func (s Spec) IgnoresHealthPath() bool {
+	namesPath := s.Health.Path != "" && s.Health.Path != defaultHealthPath
+	return namesPath && s.Health.Type == "" && (s.HealthType() == HealthGRPC || s.HealthType() == HealthTCP)
+}
+
 // defaultHealthTimeout returns the default of health.timeout. Starting a command takes longer than
 // a request.
 func (s Spec) defaultHealthTimeout() Duration {
@@ -90,6 +96,18 @@ const HealthImage = "image"
 // ChecksByCommand reports whether the health check runs a command in the container.
 func (s Spec) ChecksByCommand() bool {
 	return s.HealthType() == HealthCommand || s.HealthType() == HealthImage
+}
+
+// LongIgnoreAfter is the longest that the conversion of a Compose file keeps requests from a container for a check
+// that nothing awaits. Docker may call the container starting for longer.
+const LongIgnoreAfter = 5 * time.Minute
+
+// PendingFor returns the age until which an optional command that has not passed may only be slow.
+func (h Health) PendingFor() time.Duration {
+	if time.Duration(h.IgnoreAfter) < LongIgnoreAfter {
+		return time.Duration(h.IgnoreAfter)
+	}
+	return time.Duration(max(h.IgnoreAfter, h.StartTimeout))
 }
 
 // HealthLimits are the largest values of a health check's settings.

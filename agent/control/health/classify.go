@@ -46,13 +46,21 @@ type Check struct {
 // Record classifies a check, and adds it to the history unless the verdict is Unknown. builds belongs to the
 // row's service.
 func (h *History) Record(c Check, builds *PassedBuilds) Verdict {
+	if c.Result.Code == CauseMissingProgram {
+		c.Result.Outcome = Succeeded
+	}
 	if isInconclusive(c, *h) {
 		return Unknown
+	}
+
+	if c.hasOptionalCommand() && c.hasNoWayBack() {
+		builds.optionalCommand = 0 // an earlier build's pass could only have its containers restarted for ever
 	}
 
 	c.Result = h.allowMissingDefaultPath(c, builds)
 	excuse := findExcuse(c, *h, *builds)
 	h.rememberExcuse(c, excuse, builds)
+	h.noteUnpassed(c, excuse, *builds)
 
 	verdict, result := classify(c, *h, excuse)
 	h.add(c, verdict, result)

@@ -53,6 +53,7 @@ func TestClassification(t *testing.T) {
 	optional := withSpec(func(s *appspec.Spec) {
 		s.Health.Command, s.Health.IgnoreAfter = []string{"curl"}, appspec.Duration(time.Minute)
 	})
+	ownPort := withSpec(func(s *appspec.Spec) { s.Health.Port = 9000 })
 	unresponsive := func(s *scene) { s.row.Silent = ago(time.Second) }
 
 	for name, tt := range map[string]struct {
@@ -69,6 +70,8 @@ func TestClassification(t *testing.T) {
 		"404 after a 200":      {nil, []Check{pass, status(404, defaultPath)}, []Verdict{Pass, Failed}},
 		"404 on another path":  {nil, []Check{status(404, "/up")}, []Verdict{Failed}},
 		"200 of its successor": {nil, []Check{ofAnother, status(404, defaultPath)}, []Verdict{Pass, Pass}},
+		"404 on health.port, which another node has hidden": {with(ownPort), []Check{pass, status(404, defaultPath)},
+			[]Verdict{Pass, Pass}},
 
 		"429":                   {nil, []Check{status(429, "/up")}, []Verdict{Unknown}},
 		"429 while starting":    {with(isNew), []Check{status(429, "/up")}, []Verdict{Excused}},

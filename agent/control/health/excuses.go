@@ -78,7 +78,9 @@ func (h *History) allowMissingDefaultPath(c Check, builds *PassedBuilds) Result 
 	s := c.spec()
 	if c.Result.Outcome == Succeeded {
 		h.lacksDefaultPath = false
-		if s.HealthType() == appspec.HealthHTTP && s.UsesDefaultHealthCheck() && !c.AddressMayBeReused {
+		mayHide404 := !c.IsLocal && s.HealthPort() != s.ContainerPort // another node reports it as a success
+		isCertain := !mayHide404 && !c.AddressMayBeReused
+		if s.HealthType() == appspec.HealthHTTP && s.UsesDefaultHealthCheck() && isCertain {
 			builds.defaultPath.add(c.Row.Build)
 		}
 	}
@@ -144,18 +146,26 @@ func (c Check) hasOptionalCommand() bool { return HasOptionalCommand(c.spec()) &
 
 // commandNeverPassed reports whether an optional command has had its time, and is not known to have ever passed.
 func (c Check) commandNeverPassed(builds PassedBuilds) bool {
+	limit := time.Duration(c.spec().Health.IgnoreAfter)
+	hadItsTime := c.Row.Status || milliseconds(c.Ended-c.Row.Since) >= limit // Since is reset whenever Status changes
+	return hadItsTime && !c.commandMayHavePassed(builds)
+}
+
+// commandMayHavePassed reports whether an optional command is in force, whatever the container's age.
+func (c Check) commandMayHavePassed(builds PassedBuilds) bool {
 	row, limit := c.Row, time.Duration(c.spec().Health.IgnoreAfter)
-	if builds.optionalCommand.covers(row.Build) {
-		return false
-	}
 
 	// It may have passed under an earlier leader: only a check that is in force marks rows as failing, or makes
 	// one healthy before the limit.
-	passedEarly := row.Status && milliseconds(row.Since-max(row.Began, row.Restarts.At)) < limit
-	if HasFailingRow(c.View, c.Service) || (passedEarly && MayFailOpen(c.View, c.Service, row)) {
-		return false
+	if builds.optionalCommand.covers(row.Build) || HasFailingRow(c.View, c.Service) {
+		return true
 	}
-	return row.Status || milliseconds(c.Ended-row.Since) >= limit // Since is reset whenever Status changes
+	if row.UnpassedCheck() != "" && c.Result.Code != fsm.CauseFallback {
+		return false // the limit may have been raised since
+	}
+
+	passedEarly := row.Status && milliseconds(row.Since-max(row.Began, row.Restarts.At)) < limit
+	return passedEarly && MayFailOpen(c.View, c.Service, row)
 }
 
 // mayBeOverloaded leaves out an unproven version, which must pass its checks, and a replica, whose kill fences it.

@@ -28,6 +28,7 @@ type History struct {
 
 	// IsIgnored is true while an optional health command fails that has never passed.
 	IsIgnored bool
+	unpassed  unpassedCommand
 	// FirstTimeout is when (ms) the timeouts began that an overload may explain, or 0.
 	FirstTimeout int64
 	// lacksDefaultPath is true once the default health path has returned 404, so the container is not acts.
@@ -76,7 +77,11 @@ const (
 
 // NewHistory returns the history of a row that this leader has not checked yet.
 func NewHistory(row fsm.Container) History {
-	return History{lacksDefaultPath: HasFailedCheck(row)} // the last leader saw no crash in it
+	h := History{lacksDefaultPath: HasFailedCheck(row)} // the last leader saw no crash in it
+	if row.UnpassedCheck() != "" {
+		h.unpassed.reason = row.Reason
+	}
+	return h
 }
 
 // NoteRow sets WasHealthy if the stored row shows it, as after an election.

@@ -36,6 +36,8 @@ const (
 	CauseRateLimited fsm.CauseCode = "rate-limited"
 	CauseCurlTimeout fsm.CauseCode = "curl-timeout" // a command has failed at curl's own time limit
 	CauseUnreachable fsm.CauseCode = "unreachable"  // see Check.Unreachable
+	// CauseMissingProgram means that an optional command could not run, and that health.fallback has passed instead.
+	CauseMissingProgram fsm.CauseCode = "missing-program"
 )
 
 // CauseOfStatus returns the code for a bad status from a health path, or "". location is the response's header.

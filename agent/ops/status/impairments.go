@@ -20,7 +20,8 @@ func clusterImpairments(v *fsm.State, now int64) []api.Impairment {
 	v = v.WithoutPreviews()
 	return slices.Concat(deadNodes(v), ImpairedRoutes(v), missingImages(v), api.LifecycleImpairments(v), impairedJobs(v, time.Now()),
 		storage.ImpairedVolumes(v), certificates.Impairments(v, time.Now()), storage.ImpairedBackups(v, now), api.ReadinessImpairments(v),
-		impairedRollbacks(v, now), impairedNotifyTargets(v), failingContainers(v), sharedFailures(v))
+		impairedRollbacks(v, now), impairedNotifyTargets(v), failingContainers(v), sharedFailures(v),
+		api.UnpassedCheckImpairments(v))
 }
 
 // raftImpairments returns the impairments of Raft on this node. voters and unhealthy

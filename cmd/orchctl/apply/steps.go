@@ -66,7 +66,8 @@ type applier struct {
 	// deploying is set once the command may have changed a service.
 	deploying bool
 	// repeated is the deployment that the command only waits for again, or 0; see renewDeadline.
-	repeated uint64
+	repeated  uint64
+	rolledOut rolledOut // set by wait
 }
 
 // run carries out the steps of an apply: lock, convert, check, build, plan, confirm, checkpoint, apply
@@ -82,6 +83,9 @@ func (a *applier) run(input compose.Input) (err error) {
 		return err
 	}
 	err = a.applyInput(input)
+	if err == nil {
+		return a.waitForHealthChecks()
+	}
 	if !a.deploying && errors.Is(err, context.Canceled) {
 		return cli.ExplainInterrupt(a.ctx, err, "no service was changed")
 	}
@@ -97,6 +101,9 @@ func (a *applier) applyInput(input compose.Input) error {
 	defer a.printReport(withNotes) // if a step fails before plan has printed it
 
 	if err := a.checkAtomic(specs); err != nil {
+		return err
+	}
+	if err := a.checkHealthPaths(specs); err != nil {
 		return err
 	}
 

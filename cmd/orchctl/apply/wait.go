@@ -21,8 +21,10 @@ func (a *applier) waits() bool { return a.waitLimit != 0 && !a.dry }
 // wait waits until the services are rolled out and can be reached at their published ports.
 func (a *applier) wait(specs []appspec.Spec, plans []Result) error {
 	a.locks.waiting.Store(true)
-	deadline := time.Now().Add(a.waitLimit)
+	began := time.Now()
+	deadline := began.Add(a.waitLimit)
 	watches, err := a.waitForRollouts(plans)
+	a.rolledOut = rolledOut{began: began, watches: watches}
 	if err == nil {
 		err = a.waitForPublishedPorts(specs, deadline)
 	}
@@ -188,7 +190,12 @@ func (a *applier) printLive(watches []*await.Rollout) {
 	status, _ := a.client.Status(ctx)
 	certificates, _ := a.client.Certificates(ctx)
 	for _, s := range status.Services {
-		if !slices.ContainsFunc(watches, func(w *await.Rollout) bool { return w.Service == s.Name }) {
+		i := slices.IndexFunc(watches, func(w *await.Rollout) bool { return w.Service == s.Name })
+		if i < 0 {
+			continue
+		}
+		if s.UnpassedCheck != nil {
+			a.rolledOut.notLive = append(a.rolledOut.notLive, watches[i])
 			continue
 		}
 

@@ -108,6 +108,9 @@ func ServiceTable(w io.Writer, services []api.ServiceStatus, wide bool) {
 			cmp.Or(v.Image, "-"), firstOf(Addresses(v), 2), Age(v.Created)}
 		if wide {
 			healthy := strconv.Itoa(v.Healthy)
+			if u := v.UnpassedCheck; u != nil {
+				healthy = fmt.Sprintf("%d (+%d only serving)", v.Healthy-u.Containers, u.Containers)
+			}
 			if v.Degraded > 0 {
 				healthy += fmt.Sprintf(" (+%d degraded)", v.Degraded)
 			}

@@ -25,7 +25,7 @@ const (
 	// A check that has never passed is ignored when Docker would call the container unhealthy,
 	// within these bounds.
 	minIgnoreAfter = time.Minute
-	maxIgnoreAfter = 5 * time.Minute
+	maxIgnoreAfter = appspec.LongIgnoreAfter
 	// healthSilence replaces the default of health.silence, which would be responseTimeout. In a spec
 	// without marks, the leader recognizes a guessed check by this value; see marksOf in agent/control.
 	healthSilence = 5 * time.Minute

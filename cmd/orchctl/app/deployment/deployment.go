@@ -72,6 +72,17 @@ func WaitForRollouts(a selection.Invocation, cmd *cobra.Command, rollouts []*awa
 	})
 }
 
+// WaitForHealthChecks ends a command that began to wait at the given time, unless wait is 0.
+func WaitForHealthChecks(a selection.Invocation, cmd *cobra.Command, services []string, began time.Time,
+	wait time.Duration) error {
+	if wait == 0 {
+		return nil
+	}
+	return a.WithClient(cmd, func(_ context.Context, c *api.Client) error {
+		return await.HealthChecks(cmd.Context(), a.Session, c, services, began, wait)
+	})
+}
+
 // HistoryAdvice says that the result of a rollout is unknown, unless the command waits for it.
 func HistoryAdvice(historyArgs string, wait time.Duration) string {
 	if wait != 0 {

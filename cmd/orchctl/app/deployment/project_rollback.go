@@ -167,10 +167,21 @@ func (r projectRollback) followCodeRollback(p api.ProjectRollbackPlan) error {
 	if err := r.PrintState(p.Idle, p, result, p.Project, p.To); err != nil || r.wait == 0 {
 		return err
 	}
+
+	began := time.Now()
 	if err := await.ProjectRollback(r.cmd.Context(), r.Session, r.client, p, r.wait); err != nil || p.Idle {
 		return err
 	}
-	if err := r.checkNotFailed(NumberToFollow(p)); err != nil || r.Output == "json" {
+	if err := r.checkNotFailed(NumberToFollow(p)); err != nil {
+		return err
+	}
+
+	var changed []string
+	for _, s := range p.Services {
+		changed = append(changed, s.Service)
+	}
+	err := await.HealthChecks(r.cmd.Context(), r.Session, r.client, changed, began, r.wait)
+	if err != nil || r.Output == "json" {
 		return err
 	}
 	return r.PrintResult(nil, "project %s is rolled back to deployment %d", p.Project, p.To)
@@ -232,7 +243,10 @@ func (r projectRollback) followDataRollback(p api.ProjectRollbackPlan) error {
 		d.ExportPending, d.ExportError = false, ""
 	}
 
-	return r.PrintState(unchanged, d, "%s%s", result, advice)
+	if err := r.PrintState(unchanged, d, "%s%s", result, advice); err != nil || succeededEarlier {
+		return err
+	}
+	return await.HealthChecks(r.cmd.Context(), r.Session, r.client, slices.Concat(p.Running, p.Start), time.Now(), r.wait)
 }
 
 // waitForExport waits until the repository has the specs of a rollback with data, or an attempt has failed.

@@ -181,7 +181,11 @@ func (a invocation) rollBack(cmd *cobra.Command, services []string, to uint64, w
 		return err
 	}
 
-	return errors.Join(err, WaitForRollouts(a.Invocation, cmd, rollouts, wait))
+	began := time.Now()
+	if err := errors.Join(err, WaitForRollouts(a.Invocation, cmd, rollouts, wait)); err != nil {
+		return err
+	}
+	return WaitForHealthChecks(a.Invocation, cmd, await.ServicesOf(rollouts), began, wait)
 }
 
 // servicesOnLeftImage returns the image that a rollback leaves, and the services of the same project

@@ -54,11 +54,14 @@ func describedConfig(s appspec.Spec) map[string][]string {
 	add("command", cli.HideCredentialsInCommand(slices.Concat(s.Entrypoint, s.Command)))
 	add("before", cli.HideCredentialsInCommand(s.Before))
 
-	check := s.Health.Command
+	check, remark := s.Health.Command, ""
 	if s.HealthType() == appspec.HealthHTTP {
 		check = []string{s.Health.Path}
 	}
-	add("health", cli.HideCredentialsInCommand(append([]string{s.HealthType()}, check...)))
+	if s.HealthType() == appspec.HealthHTTP && s.UsesDefaultHealthCheck() {
+		remark = " (404 passes too, unless it has served this path)"
+	}
+	add("health", cli.HideCredentialsInCommand(append([]string{s.HealthType()}, check...))+remark)
 
 	for _, v := range s.Volumes {
 		add("volumes", v.Name+":"+v.Target)

@@ -231,11 +231,13 @@ func (e *envChange) run(ctx context.Context, c *api.Client, send envSender) (err
 	if err != nil || e.wait == 0 {
 		return err
 	}
+
+	began := time.Now()
 	if err = await.Revisions(e.cmd.Context(), e.Session, c, rollouts, e.wait); err != nil {
 		return errors.Join(err, e.valuesAfterFailure(c, result.changes))
 	}
 
-	return nil
+	return await.HealthChecks(e.cmd.Context(), e.Session, c, await.ServicesOf(rollouts), began, e.wait)
 }
 
 // report prints the result of the request, and returns the rollouts to wait for.

@@ -48,9 +48,16 @@ Services that are stopped, run once or have completed are skipped.`,
 		}
 
 		deployment.GroupChanges(cmd, fsm.CommandRestart, cmp.Or(why, "by hand"))
-		return selection.UntilFailure(stages, "restarted", func(services []string) error {
+		began := time.Now()
+		err = selection.UntilFailure(stages, "restarted", func(services []string) error {
 			return a.restartServices(cmd, services, cmp.Or(why, "restart by hand"), wait)
 		})
+		if err != nil {
+			return err
+		}
+
+		// A check that has not passed holds up no later stage.
+		return deployment.WaitForHealthChecks(a.Invocation, cmd, slices.Concat(stages...), began, wait)
 	})
 }
 

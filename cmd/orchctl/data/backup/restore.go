@@ -179,7 +179,7 @@ func (a Commands) waitForRestored(
 		for _, sv := range s.Services {
 			switch text := fmt.Sprintf("service %s is %s: %s", sv.Name, sv.State, sv.Cause); {
 			case !slices.Contains(report.Started, sv.Name) || sv.State == api.StateHealthy || sv.State == api.StateCompleted:
-			case sv.State == api.StateFailed:
+			case sv.State == api.StateFailed, sv.UnpassedCheck.IsOverdue():
 				return "", errors.New(text)
 			default:
 				pending = cmp.Or(pending, text)

@@ -37,6 +37,9 @@ export function trackShortages({ status }) {
 /** @param {Service} service */
 const lacksContainers = ({ healthy, desired, planned, state }) => healthy < desired && !planned && state !== 'stopped';
 
+/** The count "healthy" includes containers that serve without having passed their check. @param {Service} service */
+export const passing = ({ healthy, unpassed_check: unpassed }) => healthy - (unpassed?.containers ?? 0);
+
 /** @param {Service} service */
 const isDown = (service) => service.healthy === 0 && lacksContainers(service);
 
@@ -62,6 +65,7 @@ export function serviceState(cluster, service) {
   if (service.rollout?.outcome === 'rolling') return ['updating', 'info'];
   if (service.healthy < service.desired) return ['degraded', 'warn'];
   if (service.rollout) return ['update failed', 'warn'];
+  if (service.unpassed_check) return ['starting', 'info'];
   return service.healthy > 0 ? ['healthy', 'good'] : ['not running', 'idle'];
 }
 

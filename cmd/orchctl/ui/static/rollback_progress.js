@@ -3,7 +3,7 @@
 import { badge, detail, loaded, notice, prose } from './components.js';
 import { h } from './dom.js';
 import { capitalize } from './format.js';
-import { serviceState } from './health.js';
+import { passing, serviceState } from './health.js';
 import { loadDeployments, projectServices, worstState } from './projects.js';
 
 /**
@@ -43,7 +43,7 @@ export function rollbackProgress(cluster, project, rollback) {
       h('div', { role: 'status' }, notice(...rollbackStatus(rollback, latest, tone))),
       h('ul.progress', {}, services.map((s) => h('li', { key: s.name },
         h('div.spread', {}, h('strong', {}, s.name),
-          h('span.tools', {}, `${s.healthy} of ${s.desired} healthy`, badge(...serviceState(cluster, s)))),
+          h('span.tools', {}, `${passing(s)} of ${s.desired} healthy`, badge(...serviceState(cluster, s)))),
         detail(s.cause && prose(s.cause))))),
       ended?.open && h('p', {}, h('code', {}, ended.open), ' gives you a copy of the data that were set aside.'),
       ended?.undo && h('p', {}, h('code', {}, ended.undo), ' undoes this rollback.'),

@@ -25,6 +25,7 @@ interface Status {
 interface Service {
   name: string; hosts?: string[]; inside?: boolean; desired: number; healthy: number; min: number; max: number;
   requests_in_window: number; scale_reason: string; completed?: boolean;
+  unpassed_check?: { containers: number; overdue?: boolean; reason: string };
   rollout?: { revision: number; outcome: string; reason: string; runs: number };
   ports?: { public: number; container: number }[];
   state: string; cause: string;

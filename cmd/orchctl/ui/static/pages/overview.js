@@ -5,7 +5,7 @@ import { card, detail, link, noServices, notice, problemList, prose } from '../c
 import { containerTable } from '../container_table.js';
 import { h } from '../dom.js';
 import { capitalize, duration, percent, percentile, rate } from '../format.js';
-import { describeQuorum, errorShare, plannedRollbacks, problems, summary } from '../health.js';
+import { describeQuorum, errorShare, passing, plannedRollbacks, problems, summary } from '../health.js';
 import { CHARTS, chartPoints, hasHistory, loadHistory, missingNote } from '../history.js';
 import { icon } from '../icons.js';
 import { href } from '../router.js';
@@ -23,7 +23,7 @@ function headlineFigures({ stats, status }) {
   // orchctl polls only for an open page, so one that has just been opened gets the history first.
   const latest = history.error ? undefined : points.at(-1);
   const traffic = (stats?.cluster ?? latest)?.traffic;
-  const total = (/** @type {'healthy' | 'desired'} */ key) => status.services.reduce((sum, s) => sum + s[key], 0);
+  const total = (/** @type {(s: Service) => number} */ count) => status.services.reduce((sum, s) => sum + count(s), 0);
   /** @param {string} label @param {Child} value @param {import('../chart.js').Chart} chart */
   const figure = (label, value, chart) =>
     h('div.card.figure', {}, h('span.muted', {}, label), h('strong', {}, value),
@@ -32,7 +32,7 @@ function headlineFigures({ stats, status }) {
     figure('Requests', rate(traffic?.request_rate), CHARTS.requests),
     figure('Errors', percent(errorShare(traffic)), CHARTS.errors),
     figure('Latency, p95', percentile(traffic?.p95_ms), CHARTS.latency),
-    figure('Healthy containers', [total('healthy'), h('small', {}, ` of ${total('desired')}`)], CHARTS.containers));
+    figure('Healthy containers', [total(passing), h('small', {}, ` of ${total((s) => s.desired)}`)], CHARTS.containers));
 }
 
 /**
@@ -48,7 +48,7 @@ function featuredService(cluster) {
 
   return h('div.columns', {},
     card(h('span', {}, 'Containers of ', link('services', service.name)),
-      h('span.muted', {}, `${service.healthy} of ${service.desired} healthy`),
+      h('span.muted', {}, `${passing(service)} of ${service.desired} healthy`),
       containerTable(cluster, containers, ['Image', 'Requests', 'CPU', 'Memory', 'Reason'])),
     scalingCard(service, cluster.services[service.name]));
 }

@@ -9,7 +9,7 @@ import { containerTable } from '../container_table.js';
 import { OUTCOMES, deploymentsCard } from '../deployments.js';
 import { h } from '../dom.js';
 import { plainText } from '../format.js';
-import { serviceProblem, serviceState } from '../health.js';
+import { passing, serviceProblem, serviceState } from '../health.js';
 import { historySection } from '../history.js';
 import { requestsCard } from '../requests.js';
 import { load } from '../resources.js';
@@ -102,7 +102,7 @@ export function servicePage(cluster, name) {
         serviceActions(service, Boolean(settings?.stopped) || service.state === 'sleeping', revisions.length > 1)),
     problem && [card('', '', problemList([problem])), crashCard(name)],
     service.rollout?.outcome === 'rolling' && notice('info', `Revision ${service.rollout.revision} is being rolled out.`),
-    card('Containers', h('span.muted', {}, `${service.healthy} of ${service.desired} healthy`),
+    card('Containers', h('span.muted', {}, `${passing(service)} of ${service.desired} healthy`),
       containers.length ? containerTable(cluster, containers, hasOneImage ? ['Image'] : []) : none),
     hasWindow && scalingCard(service, settings),
     historySection({ service: name }, charts,

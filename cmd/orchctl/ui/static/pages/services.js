@@ -3,7 +3,7 @@ import { badge, card, detail, filterBox, link, noMatch, noServices, pageHeader, 
 import { deploymentsCard, recordsDeployments } from '../deployments.js';
 import { h } from '../dom.js';
 import { NONE, bytes, percent, percentile, plural, rate } from '../format.js';
-import { errorShare, serviceState } from '../health.js';
+import { errorShare, passing, serviceState } from '../health.js';
 import { missingNote } from '../history.js';
 import { unroutedCard } from '../requests.js';
 import { param, setParams, textFilter } from '../router.js';
@@ -25,7 +25,7 @@ export function serviceTable(cluster, services, brief) {
     ['Service', (s) => [link('services', s.name), detail(h('span.clip', {}, addresses(s)))]],
     ['State', (s) => badge(...serviceState(cluster, s))],
     ['Image', (s) => h('span.clip', {}, cluster.services[s.name]?.image ?? NONE), 'mono optional'],
-    ['Healthy', (s) => `${s.healthy} of ${s.desired}`, 'num'],
+    ['Healthy', (s) => `${passing(s)} of ${s.desired}`, 'num'],
     ['Requests', (s) => rate(traffic(s)?.request_rate), 'num'],
     ['Errors', (s) => h('span', { class: traffic(s)?.error_rate ? 'toned bad' : '' }, percent(errorShare(traffic(s)))), 'num'],
     ['p95', (s) => percentile(traffic(s)?.p95_ms), 'num'],
