@@ -158,6 +158,10 @@ func drawCommand(t *rapid.T, s *State) Command {
 				if s.AtLevel() >= ExplicitSettingsLevel {
 					report.FirstResponse = oneOf(t, "", FirstResponseAwaited, FirstResponseSeen)
 				}
+				if s.AtLevel() >= SafeDefaultsLevel {
+					updated := ResponseCounts{Requests: total.New.Requests, Failures: total.New.Requests % 200}
+					report.Errors = WindowErrors(updated, total.Old, 0)
+				}
 				return report
 			}
 			if s.AtLevel() >= MemoryLevel && drawUniform(t, 3) == 0 {

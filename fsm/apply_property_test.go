@@ -244,6 +244,7 @@ func tableBytes(t interface{ Fatal(...any) }, s *State) []byte {
 		x.Services[i].ResponseReports, x.Services[i].Revisions = nil, slices.Clone(x.Services[i].Revisions)
 		for j := range x.Services[i].Revisions {
 			x.Services[i].Revisions[j].Responses = Comparison{}
+			x.Services[i].Revisions[j].Regression = Regression{Since: x.Services[i].Revisions[j].Regression.Since}
 		}
 	}
 	return snapshotBytes(t, &x)

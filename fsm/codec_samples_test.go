@@ -269,6 +269,7 @@ func samples() map[string]Command {
 	maps.Copy(all, safeDefaultsMarkSamples())
 	maps.Copy(all, impairmentSamples())
 	all["29-report-responses-level-22-first-response"] = firstResponseSample()
+	all["29-report-responses-level-23-errors"] = errorReportSample()
 	maps.Copy(all, standbyCheckSamples())
 	maps.Copy(all, checkpointSamples())
 	all["210-put-preview-level-19-rehearsal"] = rehearsalSample

@@ -93,6 +93,9 @@ func RequiredLevel(c Command) (level int, key string) {
 	if put, ok := c.(PutService); ok && level < SafeDefaultsLevel && put.Spec.LimitsRestarts() {
 		return SafeDefaultsLevel, "spec.restart: " + put.Spec.Restart
 	}
+	if put, ok := c.(PutService); ok && level < SafeDefaultsLevel && put.Spec.Rollout.AllowsAllErrors() {
+		return SafeDefaultsLevel, "spec.rollout.max_errors: 100%"
+	}
 	if put, ok := c.(PutService); ok && level < ExplicitSettingsLevel && put.Spec.Rollout.Order == appspec.StartFirst {
 		return ExplicitSettingsLevel, "spec.rollout.order: " + appspec.StartFirst
 	}

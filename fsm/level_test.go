@@ -223,6 +223,9 @@ func TestRequiredLevel(t *testing.T) {
 		if _, hasFailed := failedExitSamples()[name]; hasFailed {
 			want.level, want.key = 23, "failed"
 		}
+		if samples()[name] == Command(errorReportSample()) {
+			want.level, want.key = 23, "errors"
+		}
 		if _, hasCode := causeSamples()[name]; hasCode {
 			want.level, want.key = 19, "code"
 		}

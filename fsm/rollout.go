@@ -39,6 +39,8 @@ type Revision struct {
 	Ended   int64     `json:"ended,omitempty"` // timestamp of the outcome, ms
 	// Responses compares its build with the one that it replaced, while both were serving.
 	Responses Comparison `json:"responses,omitzero" level:"15"`
+	// Regression is kept only with the default error limit.
+	Regression Regression `json:"regression,omitzero" level:"23"`
 	// FirstResponse is kept only with rollout.max_errors. While it is awaited, the update waits, for at most
 	// rollout.healthy_within from ResponseWaitFrom (ms).
 	FirstResponse    FirstResponse `json:"first_response,omitempty" level:"22"`
@@ -138,13 +140,14 @@ func (f FirstResponse) valid() bool {
 	return f == "" || f == FirstResponseAwaited || f == FirstResponseSeen
 }
 
-// JudgedByResponses reports whether rollout.max_errors applies to the newest revision. It does not apply to a first
-// version or to a rollback.
-func (sv Service) JudgedByResponses() bool {
+// JudgedByResponses reports whether rollout.max_errors applies to the newest revision.
+func (sv Service) JudgedByResponses() bool { return sv.Spec.Rollout.LimitsErrors() && sv.isUpdating() }
+
+// isUpdating reports whether a new build is being rolled out. A first version and a rollback are no updates.
+func (sv Service) isUpdating() bool {
 	r := sv.Newest()
 	isForwardUpdate := r.Build > 1 && r.From == 0
-	return sv.Spec.Rollout.MaxErrors != "" && r.Outcome == Rolling &&
-		isForwardUpdate && !sv.BuildWasGood(r.Build)
+	return r.Outcome == Rolling && isForwardUpdate && !sv.BuildWasGood(r.Build)
 }
 
 // noteFirstResponse records what a proxy has seen of the newest revision.
@@ -182,8 +185,9 @@ func (d *draft) responseWaitStart(sv Service) int64 {
 
 // ResponseReport is what the proxy of one node has seen of the current rollout.
 type ResponseReport struct {
-	Node  string     `json:"node"`
-	Total Comparison `json:"total"`
+	Node   string      `json:"node"`
+	Total  Comparison  `json:"total"`
+	Errors ErrorTotals `json:"errors,omitzero" level:"23"`
 }
 
 // These limits of one report keep the sum over a thousand nodes from overflowing.
@@ -192,38 +196,50 @@ const (
 	maxReportedLatencyUS = 1 << 53
 )
 
+func isWithin(n, limit int64) bool { return n >= 0 && n <= limit }
+
 func (c Comparison) inRange() bool {
-	within := func(n, limit int64) bool { return n >= 0 && n <= limit }
 	for _, v := range []ResponseCounts{c.New, c.Old} {
-		if !within(v.Requests, maxReportedRequests) || !within(v.Failures, v.Requests) || !within(v.LatencyUS, maxReportedLatencyUS) {
+		if !isWithin(v.Requests, maxReportedRequests) || !isWithin(v.Failures, v.Requests) || !isWithin(v.LatencyUS, maxReportedLatencyUS) {
 			return false
 		}
 	}
 	limit := min(c.New.Requests, c.Old.Requests) * comparisonScale
-	return within(max(c.Excess, -c.Excess), limit) && within(c.Variance, limit) && within(c.Weight, limit)
+	return isWithin(max(c.Excess, -c.Excess), limit) && isWithin(c.Variance, limit) && isWithin(c.Weight, limit)
 }
 
 func (sv Service) findReport(node string) (int, bool) {
 	return slices.BinarySearchFunc(sv.ResponseReports, node, func(r ResponseReport, node string) int { return cmp.Compare(r.Node, node) })
 }
 
-// ReportedBy returns the totals that a node has reported for the current rollout.
-func (sv Service) ReportedBy(node string) Comparison {
+// ReportOf returns the totals that a node has reported for the current rollout.
+func (sv Service) ReportOf(node string) ResponseReport {
 	if i, ok := sv.findReport(node); ok {
-		return sv.ResponseReports[i].Total
+		return sv.ResponseReports[i]
 	}
-	return Comparison{}
+	return ResponseReport{}
+}
+
+// editReport returns a writable copy of a node's report, which it adds if necessary.
+func (sv *Service) editReport(node string) *ResponseReport {
+	sv.ResponseReports = slices.Clone(sv.ResponseReports)
+	i, found := sv.findReport(node)
+	if !found {
+		sv.ResponseReports = slices.Insert(sv.ResponseReports, i, ResponseReport{Node: node})
+	}
+	return &sv.ResponseReports[i]
 }
 
 // CountsBuilds reports whether the proxy should count a service's responses for each build. That
-// is while a build that has never been good replaces another, or its first response is watched for.
+// is while a build that has never been good replaces another, or its first response or its recovery is watched for.
 func CountsBuilds(v *State, s Service) bool {
 	newest := s.Newest()
 	servesRequests := s.Spec.Protocol != appspec.TCP && !s.Spec.RunOnce
 	if v.AtLevel() < TrafficLevel || !servesRequests {
 		return false
 	}
-	if WatchesFirstResponse(v, s) {
+	mayRecover := newest.Regression.Since != 0 && v.HasDefaultErrorLimit(s)
+	if mayRecover || WatchesFirstResponse(v, s) {
 		return true
 	}
 

@@ -112,7 +112,7 @@ func (d *draft) addRevision(s *Service, r Revision) {
 		old := &s.Revisions[n-1]
 		d.setOutcome(old, Replaced, "", fmt.Sprintf("by revision %d", r.Number))
 		if old.Build == r.Build { // the same update continues with other settings
-			r.Responses = old.Responses
+			r.Responses, r.Regression = old.Responses, old.Regression
 			firstResponse = old.FirstResponse
 		}
 	}
@@ -399,6 +399,8 @@ type ReportResponses struct {
 	Total    Comparison `json:"total"`
 	// FirstResponse is set if the node knows more about it than the state does.
 	FirstResponse FirstResponse `json:"first_response,omitempty" level:"22"`
+	// Errors is set if the update has the default error limit.
+	Errors ErrorTotals `json:"errors,omitzero" level:"23"`
 }
 
 // Kind implements Command.
@@ -417,6 +419,8 @@ func (r ReportResponses) apply(d *draft) (any, error) {
 	switch newest := s.Newest(); {
 	case !r.Total.inRange():
 		return nil, fmt.Errorf("%w: impossible response counts %+v", ErrOutOfRange, r.Total)
+	case !r.Errors.inRange():
+		return nil, fmt.Errorf("%w: impossible error counts %+v", ErrOutOfRange, r.Errors)
 	case !r.FirstResponse.valid():
 		return nil, fmt.Errorf("%w: invalid first response %q", ErrOutOfRange, truncate(string(r.FirstResponse)))
 	case newest.Number != r.Revision || newest.Outcome != Rolling:
@@ -424,19 +428,16 @@ func (r ReportResponses) apply(d *draft) (any, error) {
 	}
 
 	d.noteFirstResponse(s, r.FirstResponse)
+	d.noteErrors(s, r.Node, r.Errors)
 
-	previous := s.ReportedBy(r.Node)
+	previous := s.ReportOf(r.Node).Total
 	if r.Total.New.Requests <= previous.New.Requests {
 		return nil, nil
 	}
 
-	s.Revisions, s.ResponseReports = slices.Clone(s.Revisions), slices.Clone(s.ResponseReports)
-	i, found := s.findReport(r.Node)
-	if !found {
-		s.ResponseReports = slices.Insert(s.ResponseReports, i, ResponseReport{Node: r.Node})
-	}
-	s.ResponseReports[i].Total = r.Total
+	s.editReport(r.Node).Total = r.Total
 
+	s.Revisions = slices.Clone(s.Revisions)
 	sum := &s.Revisions[len(s.Revisions)-1].Responses
 	*sum = sum.addMultiple(previous, -1).Add(r.Total)
 	return nil, nil

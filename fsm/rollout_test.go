@@ -423,8 +423,11 @@ func TestResponseReportsAreCountedOnce(t *testing.T) {
 	s = mustApply(t, s, PutService{Spec: spec})
 	one := comparisonOf(1, 10, 0, 90)
 	two := one.Add(one)
-	for _, r := range []ResponseReport{{"n2", one}, {"n1", one}, {"n1", two}, {"n1", two}, {"n1", one}} {
-		s = mustApply(t, s, ReportResponses{r.Node, "acts", 2, r.Total, ""})
+	for _, r := range []ResponseReport{
+		{Node: "n2", Total: one}, {Node: "n1", Total: one}, {Node: "n1", Total: two}, {Node: "n1", Total: two},
+		{Node: "n1", Total: one},
+	} {
+		s = mustApply(t, s, totalReport(r.Node, "acts", 2, r.Total))
 	}
 	sum, otherSettings, otherImage := two.Add(one), spec, spec
 	otherSettings.Rollout.MaxErrors, otherImage.Image = "5%", "acts:fixed"
@@ -441,21 +444,25 @@ func TestResponseReportsAreCountedOnce(t *testing.T) {
 		if sv := ended.Services[0]; sv.Revisions[1].Responses != sum || sv.Newest().Responses != c.newest || sv.ResponseReports != nil {
 			t.Errorf("%s: service = %+v, want %+v in revision 2, %+v in the newest, and no reports", name, sv, sum, c.newest)
 		}
-		if _, _, err := Apply(ended, ended.Applied+1, 1, s.Stamp, ReportResponses{"n2", "acts", 2, two, ""}); !errors.Is(err, ErrStale) {
+		if _, _, err := Apply(ended, ended.Applied+1, 1, s.Stamp, totalReport("n2", "acts", 2, two)); !errors.Is(err, ErrStale) {
 			t.Errorf("%s: late report: %v, want %v", name, err, ErrStale)
 		}
 	}
 	for c, want := range map[ReportResponses]error{
-		{"n9", "acts", 2, one, ""}:                          ErrNoSuchNode,
-		{"n1", "none", 2, one, ""}:                          ErrNoSuchService,
-		{"n1", "acts", 2, comparisonOf(51, 50, 0, 50), ""}:  ErrOutOfRange,
-		{"n1", "acts", 2, comparisonOf(0, 1<<60, 0, 1), ""}: ErrOutOfRange,
-		{"n1", "acts", 2, Comparison{Excess: -1 << 63}, ""}: ErrOutOfRange,
+		totalReport("n9", "acts", 2, one):                          ErrNoSuchNode,
+		totalReport("n1", "none", 2, one):                          ErrNoSuchService,
+		totalReport("n1", "acts", 2, comparisonOf(51, 50, 0, 50)):  ErrOutOfRange,
+		totalReport("n1", "acts", 2, comparisonOf(0, 1<<60, 0, 1)): ErrOutOfRange,
+		totalReport("n1", "acts", 2, Comparison{Excess: -1 << 63}): ErrOutOfRange,
 	} {
 		if _, _, err := Apply(s, s.Applied+1, 1, s.Stamp, c); !errors.Is(err, want) {
 			t.Errorf("%+v: %v, want %v", c, err, want)
 		}
 	}
+}
+
+func totalReport(node, service string, revision uint64, total Comparison) ReportResponses {
+	return ReportResponses{Node: node, Service: service, Revision: revision, Total: total}
 }
 
 func comparisonOf(failures, requests, oldFailures, oldRequests int64) Comparison {

@@ -18,6 +18,9 @@ type BuildResponses struct {
 	Failures uint64        // 5xx responses, and attempts without a valid response
 	Latency  time.Duration // sum of the times until the response header or the failure
 
+	// Of the Failures, Hung have timed out or were given up, and Unavailable have status 502 or 503.
+	Hung, Unavailable uint64
+
 	// Waited is true if a request has been late, and Responded if any has had a response. Both need WatchFirstResponse.
 	Waited    bool
 	Responded bool
@@ -109,7 +112,14 @@ func (rs *requestState) countAttempt(u *upstream, code int) {
 	c := s.byNode[u.Node]
 	c.Requests++
 	c.Latency += latency
-	if code >= http.StatusInternalServerError || rs.hasClientGivenUp() {
+	switch {
+	case code == http.StatusGatewayTimeout || rs.hasClientGivenUp():
+		c.Failures++
+		c.Hung++
+	case code == http.StatusBadGateway || code == http.StatusServiceUnavailable:
+		c.Failures++
+		c.Unavailable++
+	case code >= http.StatusInternalServerError:
 		c.Failures++
 	}
 	s.byNode[u.Node] = c

@@ -44,6 +44,9 @@ func TestBuildResponsesCountEveryAttempt(t *testing.T) {
 				t.Errorf("build %d: %+v, want %d failures of %d on n1, with a latency", build, c, want[0], want[1])
 			}
 		}
+		if failed, broken := builds[2], builds[3]; failed.Unavailable+failed.Hung != 0 || broken.Unavailable != hidden {
+			t.Errorf("status 500: %+v; broken connections: %+v; want only the latter unavailable", failed, broken)
+		}
 		p.SetTable(actsTable(2, rows...))
 		doRequest(t, "GET", p.url+"/work", "")
 		if left := p.BuildResponses(); len(left) > 0 {
@@ -65,7 +68,7 @@ func TestResponseAfterItsClientGaveUpCountsAgainstTheBuild(t *testing.T) {
 		u.build.Store(counts)
 		rs.countAttempt(u, http.StatusOK)
 
-		if got := counts.byNode[u.Node]; got.Requests != 1 || got.Failures != want {
+		if got := counts.byNode[u.Node]; got.Requests != 1 || got.Failures != want || got.Hung != want {
 			t.Errorf("client left after %v: counts = %+v, want %d of 1 failed", leftAfter, got, want)
 		}
 	}

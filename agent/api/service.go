@@ -37,6 +37,23 @@ type RolloutResponses struct {
 	TooFew bool `json:"too_few,omitempty"`
 	// NoResponse is true if it succeeded although the new version had responded to none of its requests.
 	NoResponse bool `json:"no_response,omitempty"`
+	// Regression is set if the update had the default error limit. It has the requests since the new version was last
+	// within that limit, or none if it has recovered.
+	Regression *ComparedResponses `json:"regression,omitempty"`
+}
+
+// ComparedResponses describes the responses of both versions in a part of a rollout.
+type ComparedResponses struct {
+	New VersionResponses `json:"new"`
+	Old VersionResponses `json:"old"`
+}
+
+// Unresolved returns the compared requests, without those from which the new version is known to have recovered.
+func (r RolloutResponses) Unresolved() ComparedResponses {
+	if r.Regression != nil {
+		return *r.Regression
+	}
+	return ComparedResponses{New: r.New, Old: r.Old}
 }
 
 // VersionResponses describes the responses of one version.

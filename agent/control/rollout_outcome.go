@@ -33,7 +33,7 @@ func planRollout(v *fsm.State, now int64) []Action {
 		}
 
 		s := replicaSetOf(v, sv, moves, now)
-		failedRequests := responseFailure(sv, now)
+		failedRequests := cmp.Or(responseFailure(sv, now), judgeErrors(v, sv, now).failureReason())
 		if failedRequests == "" && s.rolloutSucceeded(v, now) {
 			code, reason := s.successReason()
 			plan = append(plan, Action{fsm.EndRollout{Service: sv.Name, Revision: newest.Number,
@@ -111,7 +111,8 @@ func (s replicaSet) rolloutSucceeded(v *fsm.State, now int64) bool {
 	if s.service.Completed() {
 		return true
 	}
-	return !s.service.Spec.RunOnce && !awaitsResponse(s.service, now) && s.rolledOut(v, now)
+	mayBeRolledBack := awaitsResponse(s.service, now) || judgeErrors(v, s.service, now).holds()
+	return !s.service.Spec.RunOnce && !mayBeRolledBack && s.rolledOut(v, now)
 }
 
 // rolledOut reports whether the service has the wanted number of rows, all on the newest build and
@@ -156,7 +157,7 @@ func needsSecondWait(s appspec.Spec) bool {
 	if check == appspec.HealthImage || health.HasOptionalCommand(s) {
 		check = cmp.Or(s.Health.Fallback, appspec.HealthNone)
 	}
-	return check == appspec.HealthNone || s.Rollout.Steady != 0 || s.Rollout.MaxErrors != "" ||
+	return check == appspec.HealthNone || s.Rollout.Steady != 0 || s.Rollout.LimitsErrors() ||
 		s.HasScope(appspec.ScopeReplica)
 }
 
@@ -319,6 +320,9 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 	if awaitsResponse(sv, now) && now >= newest.ResponseWaitFrom {
 		p.Reason += "; " + noResponseReason + "; waiting for one, for at most rollout.healthy_within"
 		p.DueMS = responseDeadline(sv) - now
+	}
+	if verdict := judgeErrors(v, sv, now); verdict.holds() {
+		return verdict.explainHold(v, sv, p), true
 	}
 
 	target, ok := rollbackTarget(v, sv)

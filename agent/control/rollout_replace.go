@@ -98,6 +98,9 @@ func (s *replicaSet) shouldDelayRenewal(v *fsm.State, row fsm.Container, now int
 	if servesOlderBuild && mayBeRolledBack {
 		return true
 	}
+	if row.Build != s.service.Newest().Build && judgeErrors(v, s.service, now).holds() {
+		return true // also an unhealthy row, for which a failing version would do no better
+	}
 
 	return s.awaitsSteadyWorker(row) || (s.replicated && s.awaitsSteadyReplica(v, row))
 }

@@ -22,9 +22,18 @@ type Rollout struct {
 	// Check is what an updated container must pass before the next one is replaced.
 	Check *Probe `json:"check,omitempty" yaml:"check,omitempty" level:"14"`
 	// MaxErrors is how far the new version's share of failed requests may exceed the old one's
-	// before the update is rolled back. Empty means no limit.
+	// before the update is rolled back. Empty means fsm.DefaultErrorLimit, and 100% no limit.
 	MaxErrors Percent `json:"max_errors,omitempty" yaml:"max_errors,omitempty" level:"15"`
 }
+
+// AllowsAllErrors reports whether no share of failed requests fails an update, as for a maintenance page.
+func (r Rollout) AllowsAllErrors() bool {
+	n, _ := r.MaxErrors.Number()
+	return n == 100
+}
+
+// LimitsErrors reports whether MaxErrors sets a limit.
+func (r Rollout) LimitsErrors() bool { return r.MaxErrors != "" && !r.AllowsAllErrors() }
 
 // StopFirst in Rollout.Order stops each container before its replacement starts.
 const StopFirst = "stop-first"
@@ -57,7 +66,7 @@ func (s Spec) checkMaxErrors(check func(ok bool, key string, value any, want str
 		return
 	}
 	n, ok := s.Rollout.MaxErrors.Number()
-	check(ok && n < 100, key, fmt.Sprintf("%q", s.Rollout.MaxErrors), "a percentage below 100% with its sign, such as 5% or 0.5%")
+	check(ok && n <= 100, key, fmt.Sprintf("%q", s.Rollout.MaxErrors), "a percentage up to 100% with its sign, such as 5% or 0.5%")
 	if s.RunOnce {
 		check(false, key, "", runOnceConflict)
 		return

@@ -269,7 +269,7 @@ func envSetNote(spec appspec.Spec) string {
 
 // maxErrorsNote warns if a plan leaves no old container to compare the new version with.
 func maxErrorsNote(spec appspec.Spec, p Plan) string {
-	if spec.Rollout.MaxErrors == "" || !p.Pause {
+	if !spec.Rollout.LimitsErrors() || !p.Pause {
 		return ""
 	}
 	return "rollout.max_errors cannot be checked, because the old version stops before the new one starts"

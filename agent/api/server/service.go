@@ -68,8 +68,17 @@ func responsesOf(r fsm.Revision) api.RolloutResponses {
 	}
 	tooFew := r.Code.OrParsed(fsm.TextOfRevision, r.Reason) == fsm.CauseTooFewRequests
 	noResponse := tooFew && r.FirstResponse == fsm.FirstResponseAwaited
-	return api.RolloutResponses{New: version(r.Responses.New), Old: version(r.Responses.Old), TooFew: tooFew,
+	out := api.RolloutResponses{New: version(r.Responses.New), Old: version(r.Responses.Old), TooFew: tooFew,
 		NoResponse: noResponse}
+
+	if r.Regression.ReportedAt != 0 {
+		out.Regression = &api.ComparedResponses{}
+	}
+	isRecovering := r.Regression.Since != 0 && !r.Regression.IsSerious()
+	if out.Regression != nil && !isRecovering {
+		out.Regression.New, out.Regression.Old = version(r.Regression.Responses.New), version(r.Regression.Responses.Old)
+	}
+	return out
 }
 
 func progressOf(v *fsm.State, sv fsm.Service, r fsm.Revision) (p api.RevisionProgress) {

@@ -9,8 +9,8 @@ import (
 
 func TestMaxErrorsIsAPercentage(t *testing.T) {
 	for value, want := range map[string]appspec.Percent{
-		"5%": "5%", `"5 %"`: "5%", "5.0%": "5%", ".5%": "0.5%", "0%": "0%",
-		"5": "", "0.05": "", "0": "", "-1%": "", "100%": "", "NaN%": "", "true": "",
+		"5%": "5%", `"5 %"`: "5%", "5.0%": "5%", ".5%": "0.5%", "0%": "0%", "100%": "100%",
+		"5": "", "0.05": "", "0": "", "-1%": "", "101%": "", "NaN%": "", "true": "",
 	} {
 		specs, err := Parse("f.yaml", []byte("name: web\nimage: a\nrollout: {max_errors: "+value+"}\n"))
 		if want == "" {

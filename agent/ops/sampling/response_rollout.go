@@ -114,7 +114,7 @@ func (r *ResponseReporter) advanceWindows(open map[rolloutKey]windowStart, due b
 
 // Report adds up the windows, and proposes the totals until the state has them.
 func (r *ResponseReporter) Report(ctx context.Context) error {
-	totals := map[rolloutKey]fsm.Comparison{}
+	totals := map[rolloutKey]fsm.ResponseReport{}
 	var retry <-chan time.Time
 	for {
 		var windows []responseWindow
@@ -132,12 +132,7 @@ func (r *ResponseReporter) Report(ctx context.Context) error {
 
 		lost := r.lostNodes(ctx, windows)
 		for _, w := range windows {
-			sv, _ := r.views.View().Service(w.service)
-			total := totals[w.rolloutKey]
-			if reported := sv.ReportedBy(r.self); reported.New.Requests > total.New.Requests {
-				total = reported // this daemon was restarted during the rollout
-			}
-			totals[w.rolloutKey] = total.Add(fsm.CompareWindow(sumResponses(w.updated, lost), sumResponses(w.old, lost)))
+			totals[w.rolloutKey] = r.addWindow(totals[w.rolloutKey], w, lost)
 		}
 
 		r.proposeTotals(ctx, totals)
@@ -147,8 +142,29 @@ func (r *ResponseReporter) Report(ctx context.Context) error {
 	}
 }
 
+// addWindow returns total with the responses of w, apart from those of lost nodes.
+func (r *ResponseReporter) addWindow(
+	total fsm.ResponseReport, w responseWindow, lost map[string]bool,
+) fsm.ResponseReport {
+	v := r.views.View()
+	sv, _ := v.Service(w.service)
+	if reported := sv.ReportOf(r.self); hasMoreRequests(reported, total) {
+		total = reported // this daemon was restarted during the rollout
+	}
+
+	total.Total = total.Total.Add(fsm.CompareWindow(sumResponses(w.updated, lost), sumResponses(w.old, lost)))
+	if v.HasDefaultErrorLimit(sv) {
+		total.Errors = total.Errors.Add(w.errorTotals(lost))
+	}
+	return total
+}
+
+func hasMoreRequests(a, b fsm.ResponseReport) bool {
+	return a.Total.New.Requests > b.Total.New.Requests || a.Errors.Requests > b.Errors.Requests
+}
+
 // proposeTotals proposes the totals and first responses that the state lacks, and forgets finished rollouts.
-func (r *ResponseReporter) proposeTotals(ctx context.Context, totals map[rolloutKey]fsm.Comparison) {
+func (r *ResponseReporter) proposeTotals(ctx context.Context, totals map[rolloutKey]fsm.ResponseReport) {
 	ctx, cancel := context.WithTimeout(ctx, responseReportTimeout)
 	defer cancel()
 
@@ -161,12 +177,13 @@ func (r *ResponseReporter) proposeTotals(ctx context.Context, totals map[rollout
 		}
 
 		first := unreportedFirstResponse(v, sv, r.counts)
-		if first == "" && total.New.Requests <= sv.ReportedBy(r.self).New.Requests {
+		if first == "" && !hasMoreRequests(total, sv.ReportOf(r.self)) {
 			continue
 		}
 
 		c := fsm.ReportResponses{
-			Node: r.self, Service: key.service, Revision: key.revision, Total: total, FirstResponse: first,
+			Node: r.self, Service: key.service, Revision: key.revision,
+			Total: total.Total, Errors: total.Errors, FirstResponse: first,
 		}
 		if _, err := r.propose(ctx, c); err != nil {
 			r.log.Debug("failed to report responses", "service", key.service, "reason", err)

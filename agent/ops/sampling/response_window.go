@@ -55,11 +55,33 @@ func (s windowStart) increaseOf(c proxy.BuildResponses) proxy.BuildResponses {
 		if c.Failures < was.Failures || c.Requests-c.Failures < was.Requests-was.Failures || c.Latency < was.Latency {
 			return proxy.BuildResponses{}
 		}
+		if c.Hung < was.Hung || c.Unavailable < was.Unavailable || otherFailures(c) < otherFailures(was) {
+			return proxy.BuildResponses{}
+		}
 		c.Requests -= was.Requests
 		c.Failures -= was.Failures
+		c.Hung -= was.Hung
+		c.Unavailable -= was.Unavailable
 		c.Latency -= was.Latency
 	}
 	return c
+}
+
+func otherFailures(c proxy.BuildResponses) uint64 { return c.Failures - c.Hung - c.Unavailable }
+
+// errorTotals returns the window as the default error limit sees it. A request that hung is no error of the new
+// version, whose first long polls to end are those that were given up. It does count against the old version, which
+// may hang in an outage in which the new one fails at once.
+func (w responseWindow) errorTotals(exceptNodes map[string]bool) fsm.ErrorTotals {
+	updated := sumResponses(w.updated, exceptNodes)
+	var unavailable int64
+	for _, c := range w.updated {
+		if !exceptNodes[c.Node] {
+			updated.Failures -= int64(c.Hung)
+			unavailable += int64(c.Unavailable)
+		}
+	}
+	return fsm.WindowErrors(updated, sumResponses(w.old, exceptNodes), unavailable)
 }
 
 // isSparse reports whether a lack of traffic explains that a version has not responded yet.

@@ -47,7 +47,7 @@ func (a *applier) handleFailure(specs []appspec.Spec, plans []Result, err error)
 		return err
 	}
 	if a.atomic {
-		err = a.rollBack(specs[0].Project, plans, err)
+		err = await.RepeatCounts(a.rollBack(specs[0].Project, plans, err))
 	}
 	return await.WithDataAdvice(a.ctx, a.Session, a.client, err, projectsOf(specs)...)
 }

@@ -1,10 +1,12 @@
 package apply
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
 	"orch/cmd/orchctl/apply/docker"
+	"orch/cmd/orchctl/cli/await"
 	"orch/cmd/orchctl/cli/selection"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm/appspec"
@@ -110,8 +112,9 @@ func (a *applier) deployConfirmed(c change, applied func()) error {
 	if err == nil && a.waits() {
 		err = a.wait(c.specs, c.plans)
 	}
-	if err == nil && a.atomic {
-		return a.clearDeadline(c)
+	isRolledOut := err == nil || errors.Is(err, await.ErrFailsRequests)
+	if isRolledOut && a.atomic {
+		return errors.Join(a.clearDeadline(c), err)
 	}
 
 	return a.handleFailure(c.specs, c.plans, err)

@@ -107,6 +107,56 @@ func TestUpdateWaitsForRequestsThatHang(t *testing.T) {
 	}
 }
 
+// Without any setting, a version that fails its requests is not live.
+func TestFailingVersionIsNotLive(t *testing.T) {
+	runParallelIdle(t)
+	image := testdataImage(t, "status")
+	c, ctx := startCluster(t, 1, "")
+	n := c.Nodes[0]
+
+	apply := func(status int, rollout string) (string, error) {
+		path, err := c.WriteSpec("web", fmt.Sprintf(`{name: web, image: %s, env: {STATUS: %d}, health: {path: /health},
+  scale: {max: 1}, rollout: {%s}}`, image, status, rollout))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return n.Ctl(ctx, "apply", "--yes", "-f", path, "--wait", "4m")
+	}
+	mustApply := func(status int, rollout string) {
+		if out, err := apply(status, rollout); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+	}
+
+	mustApply(200, "")
+	defer startSteadyGETs(ctx, n.URL("/"), time.Second/10)()
+
+	out, err := apply(500, "")
+	for _, want := range []string{"fails 100% of its requests", "failed its requests for 1m", "is rolled back"} {
+		if err == nil || !strings.Contains(out, want) {
+			t.Errorf("error = %v, want a failure with %q in\n%s", err, want, out)
+		}
+	}
+
+	mustApply(204, "")
+	out, err = apply(500, "order: stop-first")
+	if err == nil || !strings.Contains(out, "service web fails its requests") || strings.Contains(out, "is live") {
+		t.Errorf("error = %v, want a failure without a rollback in\n%s", err, out)
+	}
+	err = testcluster.Poll(stepContext(t, ctx, time.Minute), time.Second, func() error {
+		if out, err := n.Ctl(ctx, "status", "--check"); err == nil || !strings.Contains(out, "web is failing") {
+			return fmt.Errorf("status --check: %v, want a failing service in\n%s", err, out)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Error(err)
+	}
+
+	mustApply(204, "")
+	mustApply(503, "max_errors: 100%")
+}
+
 // startSteadyGETs starts a request in each interval, whether or not the earlier requests have ended.
 func startSteadyGETs(ctx context.Context, url string, interval time.Duration) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)

@@ -234,7 +234,7 @@ func (e *envChange) run(ctx context.Context, c *api.Client, send envSender) (err
 
 	began := time.Now()
 	if err = await.Revisions(e.cmd.Context(), e.Session, c, rollouts, e.wait); err != nil {
-		return errors.Join(err, e.valuesAfterFailure(c, result.changes))
+		return await.RepeatCounts(errors.Join(err, e.valuesAfterFailure(c, result.changes)))
 	}
 
 	return await.HealthChecks(e.cmd.Context(), e.Session, c, await.ServicesOf(rollouts), began, e.wait)

@@ -51,27 +51,18 @@ type Rollout struct {
 // Finished reports whether Revisions has said that the rollout finished.
 func (w *Rollout) Finished() bool { return w.finished }
 
-// FinishedUpdate returns the revision, if its rollout has Finished and was an update from another build.
-func (w *Rollout) FinishedUpdate() (api.RevisionInfo, bool) {
-	i := slices.IndexFunc(w.history, func(r api.RevisionInfo) bool { return r.Revision == w.Revision })
-	if !w.finished || i < 0 {
-		return api.RevisionInfo{}, false
+// Revisions waits until every revision is rolled out. It fails as soon as one has failed or is stuck, and in the end
+// if one fails its requests.
+func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches []*Rollout, limit time.Duration) error {
+	deadline := time.Now().Add(limit)
+	if err := waitForRevisions(ctx, session, c, watches, limit); err != nil {
+		return err
 	}
-
-	for _, earlier := range w.history[i+1:] {
-		if earlier.Build != w.history[i].Build {
-			return w.history[i], true
-		}
-		if earlier.Outcome == fsm.Good {
-			break // the build was already rolled out
-		}
-	}
-
-	return api.RevisionInfo{}, false
+	return checkRequests(ctx, session, c, watches, deadline)
 }
 
-// Revisions waits until every revision is rolled out. It fails as soon as one has failed, or is stuck.
-func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches []*Rollout, limit time.Duration) error {
+func waitForRevisions(ctx context.Context, session *cli.Session, c *api.Client, watches []*Rollout,
+	limit time.Duration) error {
 	if len(watches) == 0 {
 		return nil
 	}
@@ -250,7 +241,7 @@ func (w *Rollout) reportOutcome(session *cli.Session, r api.RevisionInfo) error 
 			advice = fmt.Sprintf("the update of %%s has failed, and it is rolled back to revision %d; "+
 				"see 'orchctl history %%[1]s'", next.From)
 		}
-		return w.failure(fmt.Sprintf("revision %d %s: %s", r.Revision, outcome, r.Reason), advice)
+		return withCounts(w.failure(fmt.Sprintf("revision %d %s: %s", r.Revision, outcome, r.Reason), advice), r)
 	case r.Completed:
 		fmt.Fprintf(out, "service %s: revision %d has completed\n", service, r.Revision)
 	default:
