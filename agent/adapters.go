@@ -133,6 +133,18 @@ func listenerDetector(eng containerEngine, clusterID func() string,
 	}
 }
 
+// portObserver returns nil for processes, which use the host's network.
+func portObserver(eng containerEngine, clusterID func() string) control.PortObserver {
+	d, ok := eng.(*docker.Engine)
+	if !ok {
+		return nil
+	}
+
+	return func(ctx context.Context, row fsm.Container, port int) (listens, known bool, err error) {
+		return d.ListensOnPort(ctx, runner.Name(clusterID(), row), port)
+	}
+}
+
 // socketObserver sees nothing of processes, which use the host's network.
 func socketObserver(eng containerEngine, clusterID func() string) func(context.Context, fsm.Container) (bool, bool) {
 	return func(ctx context.Context, row fsm.Container) (listens, known bool) {

@@ -85,6 +85,7 @@ type Node struct {
 	suspects     *remotecheck.SuspectReporter
 	failing      remotecheck.FailingReporter
 	listening    remotecheck.ListeningReporter
+	calls        remotecheck.CallReporter
 	sampler      *sampling.LoadSampler
 	stats        *sampling.Stats
 	requestLog   *logs.RequestLog
@@ -209,6 +210,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 		PeerDelay:         m.Timings.PeerDelay,
 		ListensOnLoopback: listenerDetector(eng, m.Identity.ClusterID, (*docker.Engine).ListensOnLoopback),
 		ListensOnNetwork:  listenerDetector(eng, m.Identity.ClusterID, (*docker.Engine).ListensOnNetwork),
+		ListensOnPort:     portObserver(eng, m.Identity.ClusterID),
 
 		DialAddr: n.rowAddr, Dial: probe.DialWith(n.monitor.Dial),
 		Unseal: m.Keyring.Unseal, Exec: n.exec.HealthCommandRunner(m.Keyring.Unseal),
@@ -258,6 +260,10 @@ func (n *Node) wireRequests(eng containerEngine) {
 	n.failing = remotecheck.FailingReporter{
 		Self: cfg.NodeID, View: m.Views.View, FailingRows: n.proxy.FailingRows, Propose: m.Proposer.Propose,
 		Logger: n.log,
+	}
+	n.calls = remotecheck.CallReporter{
+		Self: cfg.NodeID, View: m.Views.View, Now: m.Clock.Now, CalledPorts: n.proxy.CalledPorts,
+		Propose: m.Proposer.Propose, Logger: n.log,
 	}
 
 	n.stats = sampling.NewStats(sampling.StatsConfig{

@@ -82,6 +82,7 @@ func (n *Node) workTasks(l nodeListeners) []task {
 		{"response reports", n.responses.Report},
 		{"failing reports", n.failing.Run},
 		{"listening reports", n.listening.Run},
+		{"call reports", n.calls.Run},
 		{"preview use", n.previews.Run},
 		{"handover", func(ctx context.Context) error { return n.successor.Wait(ctx, l.handover) }},
 		{"proxy", func(ctx context.Context) error { return n.successor.RunUntilReplaced(ctx, n.serveRequests) }},

@@ -29,6 +29,7 @@ const (
 	// CauseHostRejected marks a health check that gets what applications respond to an unknown Host.
 	CauseHostRejected  CauseCode = "host-rejected"
 	CauseLoopback      CauseCode = "loopback"       // the container listens only on its own loopback address
+	CauseAwaitedPort   CauseCode = "awaited-port"   // the new container does not listen on a port that has callers
 	CauseHTTPSRedirect CauseCode = "https-redirect" // the health check is redirected to HTTPS
 	CauseExitZero      CauseCode = "exit-zero"      // the container has exited with code 0
 	CauseKilled        CauseCode = "killed"         // the container has outlasted its grace period

@@ -254,6 +254,7 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 	snapshots["snapshot-level-22-impaired"] = impairmentSnapshot()
 	snapshots["snapshot-level-22-first-response"] = firstResponseSnapshot()
 	snapshots["snapshot-level-23-regression"] = regressionSnapshot()
+	snapshots["snapshot-level-23-update-order"] = updateOrderSnapshot()
 	snapshots["snapshot-level-18-public-api"] = publicAPISnapshot()
 	snapshots["snapshot-level-19-check-trial"] = checkTrialSnapshot()
 	set := map[string]bool{}

@@ -154,6 +154,9 @@ const (
 	KindReportListening Kind = 167
 	KindPauseWorker     Kind = 168
 
+	// Called ports use 195.
+	KindReportCall Kind = 195
+
 	// Impaired nodes use 175 to 179.
 	KindSetNodeImpaired Kind = 175
 	KindSkipStop        Kind = 176
@@ -332,6 +335,8 @@ var formats = [256]commandFormat{
 
 	KindReportListening: formatOf[ReportListening](1, allowedInRollback),
 	KindPauseWorker:     formatOf[PauseWorker](1, allowedInRollback),
+
+	KindReportCall: formatOf[ReportCall](1, allowedInRollback),
 
 	KindSetNodeImpaired: formatOf[SetNodeImpaired](1, allowedInRollback),
 	KindSkipStop:        formatOf[SkipStop](1, allowedInRollback),

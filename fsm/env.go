@@ -113,6 +113,7 @@ func (d *draft) undoEnvRevision(service string, revision uint64, by, reason stri
 	added.SkipsBefore = skipsBefore
 	if earlier.Outcome != Good && earlier.From == 0 {
 		added.From = 0 // an unfinished update goes on: its before command runs, and its failure rolls it back
+		added.Migrations = earlier.Migrations
 	}
 
 	d.recordAutomaticRollback(*s, revision)

@@ -214,6 +214,9 @@ func TestRequiredLevel(t *testing.T) {
 		if _, hasLimit := maxInFlightSamples()[name]; hasLimit {
 			want.level, want.key = 22, "spec.max_in_flight"
 		}
+		if _, ofUpdateOrder := updateOrderSamples()[name]; ofUpdateOrder {
+			want.level, want.key = 23, key
+		}
 		if _, denies := denySamples()[name]; denies {
 			want.level, want.key = 22, "spec.deny"
 		}

@@ -102,6 +102,7 @@ func (sv Service) hasRestart(id string) bool {
 // addRevision makes r the newest revision of s, and drops old revisions beyond the limit.
 func (d *draft) addRevision(s *Service, r Revision) {
 	r.Trial = d.beginTrial(*s, r)
+	r.Migrations = d.migrationsOf(*s, r)
 	r.At = d.Stamp
 	r.Outcome = Rolling
 	d.carryOverReadiness(*s, r)

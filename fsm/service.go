@@ -66,6 +66,8 @@ type Service struct {
 	UnhealthyRestartAt int64 `json:"unhealthy_restart_at,omitempty" level:"21"`
 	// Listening is observed once its spec MayBeWorker; see IsWorker.
 	Listening Listening `json:"listening,omitempty" level:"22"`
+	// CalledPorts are sorted by port; see RecentlyCalledPorts.
+	CalledPorts []CalledPort `json:"called_ports,omitempty" level:"23"`
 	// FailedAlone is the last node that a row left because only it failed. That holds for every build.
 	FailedAlone Unfit `json:"failed_alone,omitzero" level:"22"`
 }

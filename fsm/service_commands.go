@@ -49,6 +49,8 @@ type PutService struct {
 	RolledBackImages []RolledBackImage `json:"rolled_back_images,omitempty" level:"19"`
 	// Marks are those of the new revision. Without any, an unchanged spec keeps its own.
 	Marks appspec.SpecMarks `json:"marks,omitzero" level:"19"`
+	// After are the migrations that an update waits for.
+	After []Migration `json:"after,omitempty" level:"23"`
 	// Deployment is nil if an older client has asked for the change.
 	Deployment *DeploymentRequest `json:"deployment,omitempty" level:"19"`
 }
@@ -194,7 +196,9 @@ func (p PutService) put(d *draft) (any, error) {
 		r := d.withBeforeFrom(old, p.newRevision(old.Newest()))
 		r.TookKeptEnv = d.AtLevel() >= IntegrityLevel && !p.Shadowed && !appspec.SameEnvSet(old.Spec, p.Spec)
 		s.forgetDownContainers(r.Build)
+		r.Migrations = p.After
 		d.addRevision(s, r)
+		d.dropSucceededMigrations()
 	}
 
 	d.assignReplicaAddresses()

@@ -71,9 +71,7 @@ func (s *State) unmetConditions(sv Service) []string {
 	if sv.Newest().DataRestored && s.AtLevel() >= IntegrityLevel {
 		return nil // the rollback starts the services in order, and may leave one absent or stopped
 	}
-	build := sv.Newest().Build
-	if len(sv.FinishedContainers()) > 0 || sv.BuildWasGood(build) ||
-		slices.ContainsFunc(s.rows(sv.Name), func(row Container) bool { return row.Build == build }) {
+	if len(sv.FinishedContainers()) > 0 || s.buildHasRun(sv, sv.Newest().Build) {
 		return s.wakeDependencies(sv)
 	}
 	return filter(sortedKeys(sv.Spec.DependsOn), func(name string) bool {
@@ -82,9 +80,17 @@ func (s *State) unmetConditions(sv Service) []string {
 	})
 }
 
+// buildHasRun reports whether a build has been rolled out, or has a row.
+func (s *State) buildHasRun(sv Service, build uint64) bool {
+	return sv.BuildWasGood(build) ||
+		slices.ContainsFunc(s.rows(sv.Name), func(row Container) bool { return row.Build == build })
+}
+
 // AwaitsDependency reports whether the newest build of a service must not start yet because of
-// depends_on.
-func (s *State) AwaitsDependency(sv Service) bool { return len(s.unmetDependencies(sv)) > 0 }
+// depends_on, or of another service's Migration.
+func (s *State) AwaitsDependency(sv Service) bool {
+	return len(s.unmetDependencies(sv)) > 0 || len(s.awaitedMigrations(sv)) > 0
+}
 
 func (s *State) meetsCondition(service, condition string) bool {
 	sv, exists := s.Service(service)
@@ -145,6 +151,15 @@ func (s *State) dependencyWait(sv Service, visited map[string]bool) (reason stri
 		}
 		waits = append(waits, wait)
 	}
+
+	for _, m := range s.awaitedMigrations(sv) {
+		wait := "the before command of " + m.Service
+		if obstacle := s.migrationObstacle(m, visited); obstacle != "" {
+			return fmt.Sprintf("waiting for %s, but %s", wait, obstacle), true
+		}
+		waits = append(waits, wait)
+	}
+
 	if len(waits) == 0 {
 		return "", false
 	}
@@ -165,12 +180,19 @@ func (s *State) dependencyObstacle(dependent, name, condition string, visited ma
 		return fmt.Sprintf("it has failed: see 'orchctl logs %s', then apply a fix or run 'orchctl restart %[1]s'", name)
 	case s.AwaitsDependency(sv) && s.dependencyPath(name, dependent, map[string]bool{}) != nil: // a rollback can close a cycle
 		return fmt.Sprintf("it depends on %s in turn: remove one of these dependencies", dependent)
-	case visited[name]:
+	}
+
+	return s.indirectObstacle(sv, visited)
+}
+
+// indirectObstacle returns why an awaited service waits in vain itself, or "".
+func (s *State) indirectObstacle(sv Service, visited map[string]bool) string {
+	if visited[sv.Name] {
 		return ""
 	}
 
 	if reason, blocked := s.dependencyWait(sv, visited); blocked {
-		return name + " is " + reason
+		return sv.Name + " is " + reason
 	}
 
 	return ""

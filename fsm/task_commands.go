@@ -108,6 +108,7 @@ func (t EndTask) apply(d *draft) (any, error) {
 	}
 
 	d.addCausedEvent(Event{Kind: "task-ended", Service: t.Service, Node: t.Node}, t.Code, s.Task.Reason)
+	d.dropSucceededMigrations()
 	if d.AtLevel() >= TaskLevel {
 		d.removeServiceIfEmpty(t.Service)
 	}

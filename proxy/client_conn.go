@@ -73,6 +73,10 @@ func (p *Proxy) serveConn(ctx context.Context, conn net.Conn, listener destinati
 	if closed != nil {
 		defer closed()
 	}
+	if to.service != "" {
+		p.portCalls.add(to, 1)
+		defer p.portCalls.add(to, -1)
+	}
 
 	c.listenerService, c.peer.inside = to.service, to.inside.IsValid()
 	if c.allowsProxyHeader(peerIP, to) {

@@ -49,6 +49,7 @@ type Proxy struct {
 	newListeners    chan net.Listener           // from AddListener to Run
 	prepared        preparedConns
 	relays          relayWatcher
+	portCalls       portCalls
 	plannedWaiters  atomic.Int64    // of all services
 	heldSYNs        atomic.Int64    // connection attempts that may wait as planned
 	uploadMemory    atomic.Int64    // bytes that waiting HTTP/2 uploads have reserved

@@ -61,6 +61,8 @@ type ApplyOptions struct {
 	Share bool
 	// OwnVolumes lists, separated by commas, the volumes that must not belong to another project.
 	OwnVolumes string
+	// After are the migrations that an update waits for.
+	After []fsm.Migration
 }
 
 func (o ApplyOptions) query() url.Values {
@@ -82,6 +84,9 @@ func (o ApplyOptions) query() url.Values {
 	}
 	if o.OwnVolumes != "" {
 		v["own_volume"] = strings.Split(o.OwnVolumes, ",")
+	}
+	for _, m := range o.After {
+		v.Add("after", m.Service+":"+strconv.FormatUint(m.Revision, 10))
 	}
 
 	for name, value := range map[string]string{"digest": o.Digest, "why": o.Why, "image_key": o.ImageKey,

@@ -124,6 +124,8 @@ type Config struct {
 	ListensOnLoopback func(ctx context.Context, row fsm.Container, port int) bool
 	// ListensOnNetwork reports whether it is known to listen there at another address. It may be nil.
 	ListensOnNetwork func(ctx context.Context, row fsm.Container, port int) bool
+	// ListensOnPort is nil if the engine shows no sockets.
+	ListensOnPort PortObserver
 	// Unseal decrypts the secrets of a spec, to hide them in a container's response to a probe.
 	Unseal func(appspec.Spec) (appspec.Spec, error)
 	// ObserveReboot queries all nodes. If it is nil, a rolling reboot does not advance.

@@ -38,6 +38,7 @@ type probeResult struct {
 	isOpinion   bool
 	began       int64 // cluster time, ms
 	unreachable error // see checkReach
+	awaitedPort int   // see findAwaitedPort
 }
 
 func newHealthChecker(t *leaderTerm) *healthChecker {
@@ -153,6 +154,7 @@ func (h *healthChecker) startProbes(ctx context.Context, v *fsm.State, now time.
 				r := probeResult{key: rowKeyOf(row), began: h.cfg.Now()}
 				r.err = h.checkHealth(ctx, v, row, sv)
 				r.unreachable = h.checkReach(ctx, v, row, sv, r.err, &w.servingReach)
+				r.awaitedPort = h.findAwaitedPort(ctx, v, row, sv, r.err)
 				return r
 			})
 		}
@@ -214,6 +216,7 @@ func (h *healthChecker) describeCheck(v *fsm.State, w *rowWatch, r probeResult) 
 	return health.Check{
 		View: v, Service: sv, Row: w.row,
 		Result: probe.ResultOf(r.err), Unreachable: r.unreachable, Began: r.began, Ended: h.cfg.Now(),
+		AwaitedPort:        r.awaitedPort,
 		IsLocal:            isLocal,
 		IsGuessed:          marksOf(sv.RevisionOf(w.row)).GuessedCheck,
 		AddressMayBeReused: isLocal && h.cfg.Reconciled != nil && !h.cfg.Reconciled(),

@@ -213,8 +213,10 @@ const slowStartAfter = 30 * time.Second
 func (rp *repairPlanner) showStartFailure(row fsm.Container, sv fsm.Service, o health.History) {
 	shown := row.Cause().Code
 	if code := lastingStartFailure(o); code != "" && rp.v.AtLevel() >= fsm.DeploymentLevel { // which stores codes
-		if code != shown {
-			rp.takeOutOfRotation(row, code, startFailureReason(row, sv.SpecOf(row), o))
+		reason := startFailureReason(row, sv.SpecOf(row), o)
+		awaitsOtherPort := code == fsm.CauseAwaitedPort && reason != row.Reason
+		if code != shown || awaitsOtherPort {
+			rp.takeOutOfRotation(row, code, reason)
 		}
 		return
 	}
@@ -222,14 +224,17 @@ func (rp *repairPlanner) showStartFailure(row fsm.Container, sv fsm.Service, o h
 	hasLongStart := health.StartTimeout(sv, row) > crashLoopLimit || sv.SpecOf(row).LimitsRestarts()
 	isSlow := hasLongStart && rp.now-row.Since >= slowStartAfter.Milliseconds()
 	isExplained := shown == fsm.CauseSlowStart || shown == fsm.CauseHostRejected || shown == fsm.CauseHTTPSRedirect
-	if (isSlow && !isExplained) || shown == fsm.CauseLoopback {
+	isOutdated := shown == fsm.CauseLoopback || shown == fsm.CauseAwaitedPort
+	if (isSlow && !isExplained) || isOutdated {
 		rp.takeOutOfRotation(row, fsm.CauseSlowStart, "not healthy yet: "+startFailureReason(row, sv.SpecOf(row), o))
 	}
 }
 
-// lastingStartFailure returns the code of a failure that waiting is unlikely to fix, or "".
+// lastingStartFailure returns the code of a failure that a longer health.start_timeout is unlikely to fix, or "".
 func lastingStartFailure(o health.History) fsm.CauseCode {
 	switch {
+	case o.Code == fsm.CauseAwaitedPort:
+		return o.Code
 	case o.OnLoopback:
 		return fsm.CauseLoopback
 	case o.Code == fsm.CauseHostRejected, o.Code == fsm.CauseHTTPSRedirect:
@@ -241,6 +246,8 @@ func lastingStartFailure(o health.History) fsm.CauseCode {
 // startFailureReason describes the health check, its result, and the spec key that may be wrong.
 func startFailureReason(row fsm.Container, s appspec.Spec, o health.History) string {
 	switch {
+	case o.Code == fsm.CauseAwaitedPort:
+		return o.Reason
 	case o.OnLoopback:
 		return loopbackReason(s)
 	case o.Code == health.CauseUnreachable:

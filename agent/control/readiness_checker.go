@@ -209,6 +209,9 @@ func (c *Control) RunCheck(ctx context.Context, row fsm.Container, check Check) 
 	if check == listeningCheck {
 		return c.checkListening(ctx, row, sv.SpecOf(row))
 	}
+	if port, ok := check.port(); ok {
+		return c.checkPort(ctx, row, port)
+	}
 	if check == ConnectCheck {
 		return c.prober.OpenPort(ctx, c.cfg.DialAddr(v, row))
 	}

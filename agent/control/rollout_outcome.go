@@ -54,6 +54,9 @@ func planRollout(v *fsm.State, now int64) []Action {
 		if t := sv.Task; sv.NeedsBeforeTask() && t.Build == newest.TaskID() && t.Failed() {
 			reason, bad = taskWaitReason(v, sv), true
 		}
+		if failure := failedMigration(v, sv, now); failure != "" {
+			reason, bad = failure, true
+		}
 		lacksImage := newest.From != 0 && len(v.Rows(sv.Name)) > 0 && isImageUnobtainable(v, newest, now)
 		if lacksImage {
 			reason, bad = "no node or registry can supply image "+newest.Spec.Image, true
@@ -206,6 +209,8 @@ func rolloutFailure(v *fsm.State, sv fsm.Service, now int64) (reason string, bad
 		showsNoCrashes := !row.Proven || sv.Spec.LimitsRestarts() // a failed check then causes no restart
 		switch {
 		case row.Build != newest.Build || row.Desired != fsm.Running || n.Status != fsm.NodeAlive:
+		case awaitedPortFailure(sv, row, now) != "":
+			return awaitedPortFailure(sv, row, now), true
 		case !row.Status && showsNoCrashes && now-max(row.Began, newest.At) >= within.Milliseconds():
 			return withRowReason(v, fmt.Sprintf("%s/%d on %s was not healthy within %s: ",
 				row.Service, row.Number, row.Node, appspec.FormatDuration(within)), row), true

@@ -161,6 +161,20 @@ func taskWaitReason(v *fsm.State, sv fsm.Service) string {
 	return cmp.Or(dependency, "the before command is about to run")
 }
 
+// failedMigration is fsm.State.FailedMigration, unless an apply is about to change the service. A rollback would make
+// that apply fail as stale.
+func failedMigration(v *fsm.State, sv fsm.Service, now int64) string {
+	failure, project := v.FailedMigration(sv), sv.Spec.Project
+	if failure == "" || !slices.Contains(v.History(project).Latest().Request.Remaining, sv.Name) {
+		return failure
+	}
+
+	if slices.ContainsFunc(v.ApplyLocks, func(l fsm.ApplyLock) bool { return l.Project == project && l.Expires > now }) {
+		return ""
+	}
+	return failure
+}
+
 // runMayContinue reports whether the container of a service that runs once may still be running on
 // a lost node. Starting another one could run the same migration twice at the same time.
 func runMayContinue(v *fsm.State, sv fsm.Service, row fsm.Container) bool {

@@ -67,6 +67,35 @@ type PublishedPort struct {
 	Address string `json:"address,omitempty" yaml:"address,omitempty"`
 }
 
+// DeclaresPort reports whether a port of the containers is container_port, or is published.
+func (s Spec) DeclaresPort(port int) bool {
+	return port == s.ContainerPort || slices.ContainsFunc(s.Ports, func(p PublishedPort) bool { return p.Container == port })
+}
+
+// IsDebugPort reports whether a port is that of a debugger for Java, Node.js, Go, PHP or Ruby, which listen on request.
+func IsDebugPort(port int) bool {
+	return slices.Contains([]int{5005, 5858, 9229, 9230, 2345, 40000, 9003, 12345}, port)
+}
+
+// In a new network namespace, Linux chooses from this range for a program that asks for any port.
+const (
+	FirstEphemeralPort = 32768
+	LastEphemeralPort  = 60999
+)
+
+// GRPCPort is the conventional port of gRPC servers.
+const GRPCPort = 50051
+
+// IsStablePort reports whether every container of a spec can be expected to listen on a port, if one does.
+func (s Spec) IsStablePort(port int) bool {
+	if IsDebugPort(port) {
+		return port == s.ContainerPort
+	}
+
+	isEphemeral := FirstEphemeralPort <= port && port <= LastEphemeralPort
+	return !isEphemeral || port == GRPCPort || s.DeclaresPort(port)
+}
+
 // AllPorts returns the ports that the spec asks for, whether or not another service has them.
 func (s Spec) AllPorts() (ports []PublishedPort) {
 	if s.PublicPort != 0 {

@@ -288,6 +288,8 @@ type PlanBefore struct {
 	// Runs is set if the new revision starts the command.
 	Runs bool   `json:"runs"`
 	Note string `json:"note,omitempty"`
+	// Continues is set if the command is running, and this apply lets it finish.
+	Continues bool `json:"continues,omitempty"`
 	// Failed is set if the command has failed, and only a restart would run it again.
 	Failed bool `json:"failed,omitempty"`
 	// Warning is set if a command is running and this apply stops it or waits for it.
@@ -323,7 +325,7 @@ func planBefore(v, after *fsm.State, spec appspec.Spec) *PlanBefore {
 		return nil
 	case len(spec.Before) == 0:
 	case continues:
-		p.Note = fmt.Sprintf("is running on %s, and continues", sv.Task.Node)
+		p.Continues, p.Note = true, fmt.Sprintf("is running on %s, and continues", sv.Task.Node)
 	case sv.NeedsBeforeTask() && sv.Task.Build == sv.Newest().TaskID() && sv.Task.Failed():
 		p.Failed, p.Note = true, "has failed and does not run again; --force runs it"
 	case sv.NeedsBeforeTask() && spec.BeforeTimeout != 0:

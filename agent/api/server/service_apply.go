@@ -5,8 +5,10 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"net/http"
 	"strconv"
+	"strings"
 
 	"orch/agent/api"
 	"orch/agent/api/plan"
@@ -105,8 +107,10 @@ func (s *Server) apply(w http.ResponseWriter, r *http.Request) {
 	}
 
 	c := s.putCommand(r, spec, image.Image, uint64(base))
+	var afterErr error
+	c.After, afterErr = s.migrationsOf(r)
 	c.Deployment, err = s.deploymentOf(r)
-	if err = cmp.Or(err, api.CheckServiceSize(c)); err == nil {
+	if err = cmp.Or(err, afterErr, api.CheckServiceSize(c)); err == nil {
 		err = s.nameImage(r, spec)
 	}
 	if err != nil {
@@ -149,6 +153,31 @@ func (s *Server) putCommand(r *http.Request, spec appspec.Spec, image fsm.Image,
 	}
 
 	return c
+}
+
+// maxMigrations limits the migrations that one update waits for.
+const maxMigrations = 64
+
+// migrationsOf returns the migrations that a request names, if the cluster can wait for them.
+func (s *Server) migrationsOf(r *http.Request) (migrations []fsm.Migration, err error) {
+	values := r.URL.Query()["after"]
+	if len(values) > maxMigrations {
+		return nil, fmt.Errorf("%w: after: expected at most %d values, got %d", api.ErrBadRequest, maxMigrations, len(values))
+	}
+
+	for _, value := range values {
+		service, number, _ := strings.Cut(value, ":")
+		revision, err := strconv.ParseUint(number, 10, 64)
+		if err != nil || revision == 0 || !appspec.ValidName(service) {
+			return nil, fmt.Errorf("%w: after: expected SERVICE:REVISION, got %.80q", api.ErrBadRequest, value)
+		}
+		migrations = append(migrations, fsm.Migration{Service: service, Revision: revision})
+	}
+
+	if s.view().AtLevel() < fsm.SafeDefaultsLevel {
+		return nil, nil
+	}
+	return migrations, nil
 }
 
 // dryRun performs the checks of a proposal and applies c to a copy of the state.

@@ -1,5 +1,6 @@
 // Package remotecheck carries health checks between nodes: the leader's requests to check a container, the
-// proxy's hints that one has failed, and its reports of containers that pass their checks but fail requests.
+// proxy's hints that one has failed, and its reports of called ports and of containers that pass their checks but
+// fail requests.
 package remotecheck
 
 import (

@@ -1,6 +1,8 @@
 package health
 
 import (
+	"fmt"
+
 	"orch/fsm"
 	"orch/fsm/appspec"
 )
@@ -37,6 +39,8 @@ type Check struct {
 	AddressMayBeReused bool
 	// Unreachable says why the declared port of a new container does not answer, or is nil.
 	Unreachable error
+	// AwaitedPort is a port that has callers, and on which a new container does not listen yet, or 0.
+	AwaitedPort int
 	// LastServed is when (ms) the container last served a request, as far as that is known.
 	LastServed int64
 	// IsStuck is true if the check fails even with much more time, while other pages respond at once.
@@ -85,6 +89,9 @@ func classify(c Check, h History, excuse excuse) (Verdict, Result) {
 		return Failed, r
 	case c.Unreachable != nil:
 		return Refused, Result{Code: CauseUnreachable, Reason: c.Unreachable.Error()}
+	case c.AwaitedPort != 0:
+		reason := fmt.Sprintf("it does not listen on port %d, which has had callers", c.AwaitedPort)
+		return Refused, Result{Code: fsm.CauseAwaitedPort, Reason: reason}
 	case excuse != noExcuse, c.nodeIsDown(): // on a dead node, only its port may have been tried
 		return Excused, Result{}
 	}

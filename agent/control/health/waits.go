@@ -98,6 +98,10 @@ func RestartDelay(failures int, jitter float64) time.Duration {
 // without starting a container, so from then on its build keeps the longer one.
 func StartTimeout(sv fsm.Service, row fsm.Container) time.Duration {
 	own := sv.SpecOf(row).Health.StartTimeout
+	if row.Code == fsm.CauseAwaitedPort { // it has passed its check in time, and a restart would only begin again
+		own = max(own, sv.Spec.Rollout.HealthyWithin)
+	}
+
 	longest, wasGood := own, false
 	for _, r := range sv.Revisions {
 		if r.Outcome == fsm.Good && r.Build == row.Build {

@@ -131,7 +131,7 @@ func (a *applier) applyPlan(specs []appspec.Spec, plans []Result, i int) (err er
 		}
 	} else {
 		o := a.options(specs, i)
-		o.Base = p.Base
+		o.Base, o.After = p.Base, p.After
 		o.Digest, o.PlannedImage = p.Digest, p.plannedImage
 		o.Stopped = startsLate(specs, plans, i)
 		o.StartPending = o.Stopped

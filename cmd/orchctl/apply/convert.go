@@ -87,7 +87,7 @@ func (a *applier) convert(in compose.Input) (file specFile, specs []appspec.Spec
 		convertAgain()
 	}
 	if err == nil {
-		specs, err = orderByDependencies(specs)
+		specs, err = orderForApply(specs, file.builds)
 	}
 
 	return file, specs, err
@@ -239,7 +239,12 @@ func parseNativeFiles(files []compose.File, project string) (all specFile, err e
 
 // orderByDependencies returns specs with dependencies first, and otherwise in their order. A service
 // that was applied before its dependency would see that service's previous revision, and not wait.
-func orderByDependencies(specs []appspec.Spec) (ordered []appspec.Spec, err error) {
+func orderByDependencies(specs []appspec.Spec) ([]appspec.Spec, error) {
+	return orderByNeeds(specs, nil)
+}
+
+// orderByNeeds also puts each service after those that more has for it.
+func orderByNeeds(specs []appspec.Spec, more map[string][]string) (ordered []appspec.Spec, err error) {
 	done := make([]bool, len(specs))
 	var visit func(i int, path []string) error
 	visit = func(i int, path []string) error {
@@ -253,7 +258,7 @@ func orderByDependencies(specs []appspec.Spec) (ordered []appspec.Spec, err erro
 				spec.Name, strings.Join(path[first:], " -> "))
 		}
 
-		for _, name := range slices.Sorted(maps.Keys(spec.DependsOn)) {
+		for _, name := range append(slices.Sorted(maps.Keys(spec.DependsOn)), more[spec.Name]...) {
 			if j := slices.IndexFunc(specs, func(s appspec.Spec) bool { return s.Name == name }); j >= 0 {
 				if err := visit(j, append(path, spec.Name)); err != nil {
 					return err

@@ -25,6 +25,8 @@ type Result struct {
 	// Build is the image that a dry run would build and push. The plan does not know whether that
 	// changes the image.
 	Build string `json:"build,omitempty"`
+	// After are the migrations that the update waits for.
+	After []fsm.Migration `json:"after,omitempty"`
 	// UnaskedPort80 is set for a new service that gets port 80 although its file does not ask for it.
 	UnaskedPort80 bool `json:"unasked_port_80,omitempty"`
 	// NotInFile has, in the first plan, the project's services that are not in the file and not pruned.
@@ -64,6 +66,9 @@ func (a *applier) plan(file specFile, specs []appspec.Spec, volumes imageVolumes
 
 	addNotes(plans, specs, file, draft.unbuilt)
 	a.addOutsideServices(file, specs, plans)
+	if a.projects.level >= fsm.SafeDefaultsLevel {
+		addMigrations(plans, specs, file.builds)
+	}
 
 	if a.prune {
 		deletions, err := a.planDeletions(specs, file.skipped)

@@ -159,6 +159,7 @@ func (p planPrinter) printIdle() {
 		state = "the spec is unchanged, but the node could not check for a new image"
 	}
 	cli.PrintLine(p.w, "service %s: %s (revision %d)", p.Service, state, p.Base)
+	p.detail("order", p.describeOrder())
 
 	if p.Stopped {
 		p.detail("note", "the service is stopped; 'orchctl start "+p.Service+"' starts it")
@@ -256,6 +257,7 @@ func (p planPrinter) printConsequences() {
 		p.detail("note", "the service is stopped; it runs this revision after 'orchctl start "+p.Service+"'")
 	}
 
+	p.detail("order", p.describeOrder())
 	if p.Before != nil {
 		if p.Before.Note != "" {
 			p.detail("note", "the before command "+p.Before.Note)

@@ -24,7 +24,7 @@ func TestAtomicSaysWhichProtectionsStay(t *testing.T) {
 	if strings.Contains(out, "if this update fails") {
 		t.Errorf("the plan warns that a rollback would remove allow:\n%s", out)
 	}
-	if spec := clitest.NewestOf(c.FakeLeader, "web").Spec; spec.Image != "app:1" || len(spec.Allow) != 1 {
-		t.Errorf("spec = %+v, want app:1 with allow", spec)
+	if spec := clitest.NewestOf(c.FakeLeader, "web").Spec; spec.Image != "web:1" || len(spec.Allow) != 1 {
+		t.Errorf("spec = %+v, want web:1 with allow", spec)
 	}
 }

@@ -110,7 +110,7 @@ func (a *applier) deployConfirmed(c change, applied func()) error {
 		a.noteDeadline(c.specs[0].Project)
 	}
 	if err == nil && a.waits() {
-		err = a.wait(c.specs, c.plans)
+		err = a.explainFailedMigration(c.plans, a.wait(c.specs, c.plans))
 	}
 	isRolledOut := err == nil || errors.Is(err, await.ErrFailsRequests)
 	if isRolledOut && a.atomic {

@@ -119,8 +119,8 @@ func (cr *converter) notePlainTCP(n *serviceNetwork) {
 	if !isPublic || !n.isTCPByGuess() {
 		return
 	}
-	knownProtocol := tcpPorts[n.port] || slices.Contains(slices.Concat(grpcPorts, debugPorts), n.port) ||
-		statefulImages.has(n.Image) || slices.Contains(tcpImages, imageBaseName(n.Image))
+	knownPort := tcpPorts[n.port] || slices.Contains(grpcPorts, n.port) || appspec.IsDebugPort(n.port)
+	knownProtocol := knownPort || statefulImages.has(n.Image) || slices.Contains(tcpImages, imageBaseName(n.Image))
 	if !knownProtocol && (n.running.Name == "" || n.looksLikeWeb(m)) {
 		cr.addNote("proxied as plain TCP, so the program sees a node's address for every client and gets no X-Forwarded-For; "+
 			"if it serves HTTP, set x-orch: {protocol: http}", m.at...)

@@ -34,7 +34,7 @@ func (cr *converter) chooseMainPort(n *serviceNetwork) {
 // one that leads to 80, or else the first that is not for TLS or a debugger.
 func (n *serviceNetwork) mainMapping() *portMapping {
 	notTLS := func(m *portMapping) bool { return m.target != httpsPort }
-	ordinary := func(m *portMapping) bool { return !m.suggestsTLS() && !slices.Contains(debugPorts, m.target) }
+	ordinary := func(m *portMapping) bool { return !m.suggestsTLS() && !appspec.IsDebugPort(m.target) }
 	preferences := []func(*portMapping) bool{
 		func(m *portMapping) bool { return m.target == n.port && !m.loopback },
 		func(m *portMapping) bool { return m.target == n.port },
@@ -75,7 +75,7 @@ func (n *serviceNetwork) chooseProtocol() {
 	switch {
 	case n.routed() || isPublishedAs80:
 		n.protocol = appspec.HTTP
-	case n.port == grpcPort && health != nil:
+	case n.port == appspec.GRPCPort && health != nil:
 		n.protocol = appspec.HTTP2
 	case health["path"] != nil || n.declares("headers", "redirect", "page") || isPublicWithoutPort:
 		n.protocol = appspec.HTTP
@@ -111,7 +111,7 @@ func (n *serviceNetwork) surelyListens() bool {
 		return false
 	case n.earlier || n.routed() || n.declares("container_port", "public_port"):
 		return true
-	case n.isIdle() || slices.Contains(debugPorts, n.port):
+	case n.isIdle() || appspec.IsDebugPort(n.port):
 		return false
 	case n.main != nil && n.main.fixed() && (n.protocol == appspec.HTTP || n.publishesOnlyMainPort()):
 		return true // a worker may inherit entries without a host port from an anchor

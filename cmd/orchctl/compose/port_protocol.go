@@ -23,9 +23,6 @@ var tcpPorts = map[int]bool{
 	9042: true, 9092: true, 11211: true, 26257: true, 27017: true,
 }
 
-// grpcPort is the conventional port of gRPC servers.
-const grpcPort = 50051
-
 // httpPortRanges are the inclusive ranges of conventional HTTP ports.
 var httpPortRanges = [][2]int{{80, 81}, {3000, 3999}, {4000, 4000}, {4200, 4200}, {5000, 5001}, {5173, 5173}, {8000, 8999}}
 
@@ -41,11 +38,8 @@ var tcpImages = []string{"logstash", "aerospike", "aerospike-server", "tidb"}
 // tlsPorts are the conventional ports of HTTPS.
 var tlsPorts = []int{443, 4443, 8443, 9443}
 
-// debugPorts are those of the debuggers for Java, Node.js, Go, PHP and Ruby, which listen on request.
-var debugPorts = []int{5005, 5858, 9229, 9230, 2345, 40000, 9003, 12345}
-
 // grpcPorts serve gRPC, whose clients often write their addresses with http://.
-var grpcPorts = []int{2379, 2380, 3200, 4317, 6334, 7233, 8502, 9095, 19530, grpcPort}
+var grpcPorts = []int{2379, 2380, 3200, 4317, 6334, 7233, 8502, 9095, 19530, appspec.GRPCPort}
 
 // plainHTTPSchemes are the URL schemes that the HTTP proxy serves.
 var plainHTTPSchemes = []string{"http", "ws"}
@@ -123,7 +117,7 @@ func guessProtocol(port int) string {
 	switch {
 	case tcpPorts[port]:
 		return appspec.TCP
-	case port == grpcPort:
+	case port == appspec.GRPCPort:
 		return appspec.HTTP2
 	}
 	for _, r := range httpPortRanges {

@@ -2,6 +2,7 @@ package docker
 
 import (
 	"context"
+	"fmt"
 	"net/netip"
 	"slices"
 	"time"
@@ -49,6 +50,21 @@ func (d *Engine) ListensOnLoopback(ctx context.Context, id string, port int) boo
 func (d *Engine) ListensOnNetwork(ctx context.Context, id string, port int) bool {
 	process, visible := d.findMainProcess(ctx, id)
 	return visible && process.listensOnNetwork(port)
+}
+
+// ListensOnPort is ListensOnNetwork for a caller that acts on a closed port. known is false if this node can never see
+// the container's sockets. An error means that it could not look now.
+func (d *Engine) ListensOnPort(ctx context.Context, id string, port int) (listens, known bool, err error) {
+	process, visible := d.findMainProcess(ctx, id)
+	if !visible {
+		value, _ := d.processes.Load(id)
+		if cached, found := value.(*mainProcess); found && !cached.wasVisible {
+			return false, false, nil
+		}
+		return false, false, fmt.Errorf("the engine shows no process of container %s", id)
+	}
+
+	return process.listensOnNetwork(port), !process.isSandboxed || process.addr.IsValid(), nil
 }
 
 // mainProcess is the first process of a container, with what repeated checks need to know of the container.

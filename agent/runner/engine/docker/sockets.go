@@ -15,16 +15,12 @@ import (
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
 	"github.com/docker/go-connections/nat"
+
+	"orch/fsm/appspec"
 )
 
 // udpUnconnected is the state in /proc/net/udp of a socket that receives from anybody.
 const udpUnconnected = "07"
-
-// Linux gives ports of this range to the clients in a new network namespace, whatever the host's own range is.
-const (
-	firstEphemeralPort = 32768
-	lastEphemeralPort  = 60999
-)
 
 // firstDynamicPort begins the range of RFC 6335, from which some resolvers choose their ports themselves.
 const firstDynamicPort = 49152
@@ -117,7 +113,7 @@ func (c clientPorts) contains(port int) bool {
 // clientPortsOf reads the sysctls of a running container, so the kernel has already accepted their values.
 func clientPortsOf(c container.InspectResponse) clientPorts {
 	sysctls := c.HostConfig.Sysctls
-	ports := clientPorts{ephemeral: portRange{firstEphemeralPort, lastEphemeralPort}}
+	ports := clientPorts{ephemeral: portRange{appspec.FirstEphemeralPort, appspec.LastEphemeralPort}}
 
 	// As in the kernel, a number that is missing keeps its default.
 	fmt.Sscan(sysctls["net.ipv4.ip_local_port_range"], &ports.ephemeral.first, &ports.ephemeral.last)
@@ -130,7 +126,7 @@ func clientPortsOf(c container.InspectResponse) clientPorts {
 
 	for exposed := range c.Config.ExposedPorts {
 		// A media server's range of thousands of ports would take in the ports of its clients too.
-		if port := exposed.Int(); exposed.Proto() == "udp" && port < firstEphemeralPort {
+		if port := exposed.Int(); exposed.Proto() == "udp" && port < appspec.FirstEphemeralPort {
 			ports.servers = append(ports.servers, portRange{port, port})
 		}
 	}

@@ -18,7 +18,7 @@ func WriteRelease(t *testing.T, version int, backup, more string) {
 ---
 {name: worker, project: shop, image: 'app:%d', private: true}
 ---
-{name: web, project: shop, image: 'app:%[2]d', before: [migrate]}
+{name: web, project: shop, image: 'web:%[2]d', before: [migrate]}
 %s`, backup, version, more))
 }
 
