@@ -48,6 +48,8 @@ const (
 
 	// The lab's acts has no backup. If its volume was on the wiped disk, it waits until the operator gives that up.
 	abandonActs = `if orchctl volume ls | grep -q "^acts .* $NODE "; then orchctl volume move acts $SELF --abandon-data --yes; fi`
+	// After a recovery, only this machine's disk is left.
+	abandonActsElsewhere = `orchctl volume ls | grep -q "^acts .* $SELF " || orchctl volume move acts $SELF --abandon-data --yes`
 )
 
 // corruptionFault runs a command in the data directory. orchd must then refuse to start, and name

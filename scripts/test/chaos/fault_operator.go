@@ -17,7 +17,7 @@ var (
 	nodeRemoved      = losesMachine(Fault{Name: "a healthy node is removed", inject: onOtherMachine("orchctl remove $NODE --force"), revert: shellAction("true")})
 	machineDestroyed = losesMachine(Fault{Name: "the machine is lost with its data", inject: (*machines.Machine).Kill,
 		revert: action((*machines.Machine).Start).then(shellAction(retryCommand("systemctl -q is-active docker") + "; " + wipeCommand + "; systemctl start orchd"))})
-	clusterRecovered = shellFault("orchctl recover is run", retryCommand("orchctl recover --yes"), "")
+	clusterRecovered = shellFault("orchctl recover is run", retryCommand("orchctl recover --yes")+"; "+abandonActsElsewhere, "")
 	snapshotSaved    = shellFault("a snapshot is saved",
 		"rm -f /run/old.snap; orchctl snapshot save /run/old.snap; orchctl get "+serviceName+" -o yaml >/run/old.yaml", "")
 	madeLeader   = shellFault("the node is made the leader", retryCommand("orchctl transfer $SELF"), "")
