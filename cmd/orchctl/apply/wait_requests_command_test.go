@@ -67,6 +67,7 @@ func TestCommandFailsIfOnlyTheNewVersionFailsItsRequests(t *testing.T) {
 
 	for name, c := range map[string]struct{ seconds, spec, want string }{
 		"an outage of both":  {"xx|--xxxxxxxxxxx", "", ""},
+		"a recent outage":    {strings.Repeat("o", 40) + "xxxxxx|--xxxxxxxxxxx", "", ""},
 		"both fail often":    {"xoxoo|--xxxxxxxoooo", "", ""},
 		"a quiet site":       {"oo|--xxxxxxxxxx", "", ""},
 		"it has recovered":   {twentyFailures + "oooooo", "", ""},

@@ -77,8 +77,8 @@ type requestCheck struct {
 	revision api.RevisionInfo
 
 	replaced time.Time // when the last container started
-	// updated and old are the requests of both versions. latest are the last few of updated.
-	updated, latest, old api.VersionResponses
+	// updated and old are the requests of both versions. latest and latestOld are the last few of each.
+	updated, latest, old, latestOld api.VersionResponses
 	// age is how long the new version has served alone, by the cluster's clock.
 	age time.Duration
 }
@@ -101,7 +101,8 @@ func (r *requestCheck) run(ctx context.Context, deadline time.Time) error {
 
 	r.readOldVersion(ctx)
 	spec := r.readSpec(ctx)
-	if failedMost(r.old) || spec.Rollout.AllowsAllErrors() {
+	wasFailing := failedMost(r.old) || failedMost(r.latestOld) // an outage may have begun just before the update
+	if wasFailing || spec.Rollout.AllowsAllErrors() {
 		return nil
 	}
 	if r.updated.Requests < minJudgedRequests || !r.exceeds(spec.Rollout.MaxErrors) {
@@ -225,9 +226,14 @@ func (r *requestCheck) readOldVersion(ctx context.Context) {
 	r.old = r.revision.Responses.Unresolved().Old
 
 	points := r.readStats(ctx, api.StatsHistoryQuery{Range: oldVersionWindow, Until: applied})
-	for i, p := range points {
-		if p.At.Before(applied) {
-			r.old = sumOf(r.old, responsesAt(points, i))
+	for i, p := range slices.Backward(points) {
+		if !p.At.Before(applied) {
+			continue
+		}
+
+		r.old = sumOf(r.old, responsesAt(points, i))
+		if r.latestOld.Requests < minJudgedRequests {
+			r.latestOld = r.old
 		}
 	}
 }
