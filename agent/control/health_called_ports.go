@@ -66,8 +66,11 @@ func mentionsPort(s appspec.Spec, port int) bool {
 func (h *healthChecker) findAwaitedPort(ctx context.Context, v *fsm.State, row fsm.Container, sv fsm.Service,
 	result error) int {
 	ports := calledPortsToAwait(v, sv, row, h.cfg.Now())
-	if len(ports) == 0 || (result != nil && !health.HasOptionalCommand(sv.SpecOf(row))) {
+	if len(ports) == 0 {
 		return 0
+	}
+	if ignoreMissingDefaultPath(result) != nil && !health.HasOptionalCommand(sv.SpecOf(row)) {
+		return 0 // its check keeps it waiting anyway
 	}
 
 	for _, port := range ports {
