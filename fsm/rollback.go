@@ -196,7 +196,8 @@ func (s *State) runsRevision(sv Service, target Revision) bool {
 	unprovenRestart := newest.Build != target.Build && newest.Outcome != Good &&
 		appspec.SameEnvSet(sv.Spec, target.Spec)
 	awaitsRun := sv.Spec.RunOnce && !sv.Completed()
-	return !unprovenRestart && !awaitsRun && !sv.NeedsBeforeTask()
+	awaitsMigration := sv.NeedsBeforeTask() || len(s.unmetMigrations(sv)) > 0
+	return !unprovenRestart && !awaitsRun && !awaitsMigration
 }
 
 // hasCodeOf reports whether a service has the image and the spec that a rollback to a revision would give it.
