@@ -126,6 +126,9 @@ func (s subject) isStarting() bool {
 	if s.history.WasHealthy || s.row.Status || s.row.Health() == fsm.RowBackingOff {
 		return false
 	}
+	if s.history.unpassed.isLeftFailed {
+		return true
+	}
 	return s.history.unpassed.isIgnoredLater || s.now < s.restartTime(lookUp(fsm.RowStarting, s.holds))
 }
 

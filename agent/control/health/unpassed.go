@@ -13,6 +13,8 @@ type unpassedCommand struct {
 	reason string
 	// isIgnoredLater is true while only the container's age keeps the command in force. A restart would reset the age.
 	isIgnoredLater bool
+	// isLeftFailed is true for a worker of a failed update that stays. Nothing else would end its restarts.
+	isLeftFailed bool
 
 	startedBy    int64 // ms; the container has started no later
 	longestCheck int64 // ms
@@ -53,11 +55,17 @@ func (h *History) noteUnpassed(c Check, excuse excuse, builds PassedBuilds) {
 	fails := c.Result.Outcome != Succeeded && excuse == noExcuse
 	mayBeIgnored := c.hasOptionalCommand() && !c.commandMayHavePassed(builds)
 	u.isIgnoredLater = fails && mayBeIgnored && c.View.AtLevel() >= fsm.SafeDefaultsLevel
+	u.isLeftFailed = fails && c.hasOptionalCommand() && c.Service.IsWorker() && c.hasFailedForGood()
 }
 
 // hasNoWayBack reports whether the row's update has failed for good, and has left no container that serves.
 func (c Check) hasNoWayBack() bool {
+	return c.hasFailedForGood() && len(c.View.Rotation(c.Service.Name)) == 0
+}
+
+// hasFailedForGood reports whether the row's update has failed, and is not rolled back.
+func (c Check) hasFailedForGood() bool {
 	newest := c.Service.Newest()
 	hasFailed := newest.Outcome == fsm.Failed && newest.Build == c.Row.Build
-	return hasFailed && c.View.AtLevel() >= fsm.SafeDefaultsLevel && len(c.View.Rotation(c.Service.Name)) == 0
+	return hasFailed && c.View.AtLevel() >= fsm.SafeDefaultsLevel
 }
