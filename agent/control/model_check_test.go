@@ -68,7 +68,8 @@ func (m *clusterModel) checkCommand(source string, c fsm.Command, result any, be
 		}
 	case fsm.Relaunch:
 		row, _ := before.Container(c.Row.Service, c.Row.Number)
-		canRun := !isBadImage(row.Image) && m.isObtainable(row.Image)
+		lacksCalledPort := hasTrait(row.Image, lacksPort) && m.updates.ports.awaited[row.Image]
+		canRun := !isBadImage(row.Image) && m.isObtainable(row.Image) && !lacksCalledPort
 		if !m.promises.faulty && canRun && m.promises.bootedAt[row.Node] <= row.Began {
 			m.fail(promiseUndisturbed, "%s/%d is relaunched: %s", row.Service, row.Number, c.Reason)
 		}
@@ -86,6 +87,7 @@ func (m *clusterModel) checkCommand(source string, c fsm.Command, result any, be
 	case fsm.EndJob:
 		m.promises.lostRuns[c.Run] = m.promises.lostRuns[c.Run] || m.isLoop(source)
 	}
+	m.followUpdates(source, c, before)
 	if m.s.Changed == before.Changed {
 		return
 	}
@@ -123,7 +125,7 @@ func (m *clusterModel) checkVerdict(service string, outcome fsm.Outcome, reason 
 	works := !isBadImage(sv.Spec.Image) || sv.Spec.RunOnce && !strings.HasPrefix(sv.Spec.Image, "crash")
 	disturbed := m.promises.faulty || m.hasRunFailedByFault(sv)
 	mayFail := isBadRevision(sv.Newest()) || disturbed || !m.isObtainable(sv.Spec.Image)
-	if outcome == fsm.Good && !works || outcome == fsm.Failed && !mayFail {
+	if (outcome == fsm.Good && !works) || (outcome == fsm.Failed && !m.mayFailByDefault(sv, reason) && !mayFail) {
 		m.fail(promiseVerdict, "%s of %s is %s: %s", sv.Spec.Image, service, outcome, reason)
 	}
 }
@@ -257,6 +259,7 @@ func (m *clusterModel) checkReplicas(sv fsm.Service, c fsm.Command, before *fsm.
 // checkStart is called for each container that starts.
 func (m *clusterModel) checkStart(n *modelNode, c *modelContainer) {
 	m.checkSide(n, c)
+	m.checkSharedCode(c)
 	if c.command == "" {
 		m.checkOneWriter(n, c)
 		m.checkWorkerContainers(c)
@@ -430,7 +433,8 @@ func (m *clusterModel) hasRecovered() bool {
 	}
 
 	for _, row := range m.s.Containers {
-		if !m.s.InRotation(row) || m.probe(m.leader.node, row) != nil {
+		works := m.probe(m.leader.node, row) == nil || m.conditionOf(m.leader.node, row) == brokenCheck
+		if !m.s.InRotation(row) || !works {
 			return false
 		}
 	}
@@ -453,11 +457,13 @@ func (n *modelNode) isDisturbed(c *modelContainer) bool {
 	return c.hung || c.stopped || (c.command == "" && n.isOrphan(c))
 }
 
-// hasRunFailedByFault reports whether a fault may have killed a before command or a service that runs once.
-// That outlasts a recovery, because only a new revision runs it again.
+// hasRunFailedByFault reports whether a fault may have killed a before command, a service that runs once or a
+// container without a retry left. That outlasts a recovery, because only a user runs it again.
 func (m *clusterModel) hasRunFailedByFault(sv fsm.Service) bool {
 	beforeFailed := sv.Task.Failed() && sv.Task.Build == sv.Newest().TaskID()
-	runFailed := slices.ContainsFunc(sv.Finished, func(f fsm.FinishedContainer) bool { return f.Failed })
+	runFailed := slices.ContainsFunc(sv.Finished, func(f fsm.FinishedContainer) bool {
+		return f.Failed && (!f.StaysDown || f.Build == sv.Newest().Build)
+	})
 
 	return m.promises.hadFault && (beforeFailed || runFailed)
 }

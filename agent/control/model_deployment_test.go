@@ -21,7 +21,8 @@ var deployOptions = append([]string{"with-web", "with-setup", "interrupted", "at
 // modelDeployment is an 'orchctl apply' of several services.
 type modelDeployment struct {
 	request fsm.DeploymentRequest
-	specs   []appspec.Spec // those that it has yet to change
+	specs   []appspec.Spec             // those that it has yet to change
+	after   map[string][]fsm.Migration // by service; see withMigrationRevisions
 	// waitsUntil is when it goes on without its checkpoint. It is 0 once the changes have been sent.
 	waitsUntil  int64
 	interrupted bool // it is killed before its last change
@@ -42,6 +43,10 @@ func (m *clusterModel) deploy(args []string) {
 			d.specs = append(d.specs, m.newSpec(modelProject, service, []string{"single"}))
 		}
 	}
+	if has("with-cron") {
+		m.addSharedCode(d)
+	}
+
 	modes := map[string]string{}
 	for _, r := range m.s.Volumes {
 		if has("required") {
@@ -102,6 +107,7 @@ func (m *clusterModel) continueDeployment() {
 		}
 		if put, ok := putCommand(m.s, d.specs[0]); ok {
 			put.Deployment = &request
+			put.After = d.after[put.Spec.Name]
 			commands = append(commands, put)
 			if sv, _ := m.s.Service(put.Spec.Name); sv.StartPending && !d.interrupted {
 				commands = append(commands, fsm.StopService{Service: sv.Name, IfPending: true})

@@ -53,7 +53,7 @@ func (o dependencyOutage) isActive(now int64) bool {
 
 // allStepKinds adds verbs that are not in stepKinds, because a longer list there would change what seeds generate.
 func allStepKinds() []stepKind {
-	return append(stepKinds(), []stepKind{
+	return slices.Concat(stepKinds(), updateStepKinds(), []stepKind{
 		{verb: "lose-dependency", arguments: [][]string{serviceArgument}, fault: true,
 			options: []string{"frozen", "staggered", "blocks-start"}, run: onService((*clusterModel).loseDependency)},
 		{verb: "restore-dependencies", run: func(m *clusterModel, _ []string) { m.restoreDependencies() }},
@@ -63,7 +63,7 @@ func allStepKinds() []stepKind {
 			run: onService((*clusterModel).afflictContainers)},
 		{verb: "report-failing", arguments: [][]string{serviceArgument, nodeArgument},
 			run: onService((*clusterModel).reportFailing)},
-	}...)
+	})
 }
 
 func (m *clusterModel) loseDependency(sv fsm.Service, options []string) {
@@ -86,6 +86,7 @@ func (m *clusterModel) loseDependency(sv fsm.Service, options []string) {
 }
 
 func (m *clusterModel) restoreDependencies() {
+	clear(m.updates.requests.inOutage)
 	for name, o := range m.outages {
 		if o.ended == 0 {
 			o.ended = m.now
@@ -278,6 +279,7 @@ const (
 	hanging          condition = "hanging"
 	badImage         condition = "bad image"
 	brokenInside     condition = "broken"
+	brokenCheck      condition = "broken check"
 	dependencyDown   condition = "dependency down"
 	dependencyFrozen condition = "dependency frozen"
 	overloaded       condition = "overloaded"
@@ -305,6 +307,8 @@ func (m *clusterModel) conditionOf(from *modelNode, row fsm.Container) condition
 		return badImage
 	case c.broken:
 		return brokenInside
+	case hasTrait(c.spec.Image, failsOwnCheck):
+		return brokenCheck
 	}
 	return cmp.Or(c.affliction, m.conditionOfDependency(c))
 }
@@ -343,7 +347,7 @@ func rawResult(c condition, s appspec.Spec) error {
 	}
 
 	if s.Protocol == appspec.TCP {
-		exitCodes := map[condition]int{badImage: 2, brokenInside: 1, dependencyDown: 1}
+		exitCodes := map[condition]int{badImage: 2, brokenInside: 1, brokenCheck: 1, dependencyDown: 1}
 		return ExecResult{Code: exitCodes[c]}.failure("health.command", timeout)
 	}
 
@@ -386,6 +390,12 @@ func (l *modelLeader) checkHealth(v *fsm.State, w *rowWatch, now int64) {
 		condition = l.m.conditionOf(l.node, w.row)
 		result.err = rawResult(condition, s)
 	}
+
+	if sv, _ := v.Service(w.row.Service); len(sv.CalledPorts) > 0 {
+		result.awaitedPort = l.health.findAwaitedPort(context.Background(), v, w.row, sv, result.err)
+	}
+	l.m.notePortWait(w.row)
+
 	if condition == overloaded { // as the proxies report
 		w.lastServed = now
 	}
@@ -425,12 +435,14 @@ func (l *modelLeader) askOwner(row fsm.Container) health.Opinion {
 	return health.OwnerAgrees
 }
 
-// historiesOf returns the history of a seed. Every fourth seed has a second history about health checks, and
-// as many have one about workers.
+// historiesOf returns the history of a seed. Every fourth seed has a second history about health checks, as many
+// have one about updates, and as many one about workers.
 func historiesOf(seed uint64) []history {
 	switch seed % 4 {
 	case 1:
 		return []history{generateHistory(seed), generateHealthHistory(seed)}
+	case 2:
+		return []history{generateHistory(seed), generateUpdateHistory(seed)}
 	case 3:
 		return []history{generateHistory(seed), generateWorkerHistory(seed)}
 	}

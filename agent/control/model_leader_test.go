@@ -59,6 +59,9 @@ func (m *clusterModel) isLoop(source string) bool {
 func newModelLeader(m *clusterModel, n *modelNode) *modelLeader {
 	term := &leaderTerm{Control: &Control{cfg: Config{Node: n.id, Now: func() int64 { return m.now }}}}
 	l := &modelLeader{m: m, node: n, since: m.now, health: newHealthChecker(term)}
+	term.cfg.ListensOnPort = m.observePort
+	term.cfg.CheckFrom = l.checkPortFrom
+
 	for _, loop := range m.loops {
 		plan := func(v *fsm.State, now int64) []Action { return loop.observe(l, v, now) }
 		if loop.plan != nil {
@@ -86,6 +89,7 @@ func (m *clusterModel) runLoop(i int) {
 	for _, a := range actions {
 		if m.loops[i].plan == nil || leader.confirmsImages(v, a.Command) {
 			m.checkSuccessors(a.Command)
+			m.checkUpdatePlan(a.Command)
 			commands = append(commands, a.Command)
 		}
 	}

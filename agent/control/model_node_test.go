@@ -46,6 +46,7 @@ type modelNode struct {
 	caughtUp        bool
 	contactAt       int64 // with a leader
 	nextPass        int64
+	nextWindow      int64         // see reportResponses
 	out             []fsm.Command // what this pass proposes
 }
 
@@ -152,7 +153,7 @@ func (n *modelNode) runMachine() {
 		switch {
 		case c.exited || n.isFrozen(c.keys()):
 		case c.exitsAt != 0 && n.m.now >= c.exitsAt:
-			n.kill(c, c.failure)
+			n.crash(c, c.failure)
 			n.m.noteExit(c)
 		default:
 			n.m.busy = n.m.busy || c.exitsAt != 0 && c.exitsAt-n.m.now < shutdownTime
@@ -195,6 +196,7 @@ func (n *modelNode) pass() {
 		n.reconcileRow(row)
 		n.reportListening(row)
 	}
+	n.reportResponses()
 	for _, c := range n.out {
 		if n.hasLeader() {
 			m.propose(n.id, c)
@@ -271,10 +273,11 @@ func (n *modelNode) reconcileRow(row fsm.Container) {
 	observe := func(phase fsm.Phase, reason string) {
 		if row.Observed != phase {
 			n.report(fsm.Observe{Node: n.id, Service: row.Service, Number: row.Number, Generation: row.Generation, Created: row.Created,
-				Phase: phase, Reason: reason, Completed: c != nil && c.exited && c.failure == ""})
+				Phase: phase, Reason: reason, Completed: c != nil && c.exited && c.failure == "",
+				Failed: phase == fsm.Stopped && n.m.hasCrashed(row)})
 		}
 	}
-	gone := c == nil || c.exited
+	gone := (c == nil || c.exited) && !n.m.hasCrashed(row) // only the state can count a retry
 	switch alone := n.m.now-n.contactAt >= aloneAfter; {
 	case row.Desired == fsm.Stopped:
 		if c == nil || n.stop(c) {

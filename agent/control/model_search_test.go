@@ -108,7 +108,6 @@ func TestModelKeepsItsPromises(t *testing.T) {
 	histories := []history{ // for what the seeds reach only by chance
 		{"apply db if-lost verify keep-one", "wait 70s", "cut-off owner", "until finishrestore", "recover", "isolate", "wait 20s", "intrude"},
 		{"apply web migrate", "until begintask", "power-off n1"},
-		{"apply cron long-job", "wait 20s", "break cron all"},
 		{"deploy web built", "wait 20s", "deploy web built", "wait 40s", "prune n1 n2", "leave n3", "wait 40s"},
 		{"preview a", "wait 20s", "drain n1 5m", "drain n2 5m", "drain n3 5m"},
 		{"apply db", "wait 20s", "deploy db migrate no-checkpoint", "wait 8s", "deploy db", "wait 8s",
@@ -143,7 +142,8 @@ func TestModelKeepsItsPromises(t *testing.T) {
 		promiseSide, promiseSetAside, promiseUndo, promiseCheckpoint, promiseSchedule, promiseRollback, promiseQuiet,
 		promiseHealthy, promiseFailover, promiseFinished, promiseCapacity, promiseSteady, promiseWayAccepted,
 		promiseWayCode, promiseWayData, promiseSuccessor, promiseLastCopy, promiseVariables, promiseAtomic,
-		promiseSharedFailure, promiseRepaired} {
+		promiseSharedFailure, promiseRepaired, promiseRequests, promisePorts, promiseSharedCode, promiseRestartPolicy,
+		promiseProtections, promiseUnpassed} {
 		if stats.checks[promise] == 0 {
 			t.Errorf("no history has tested %q", promise)
 		}
@@ -152,7 +152,10 @@ func TestModelKeepsItsPromises(t *testing.T) {
 		"half restored", "rollback given up", "stale rollback plan", "upload decided after a checkpoint",
 		"update with one wait", "env set", "env cp", "env rollback", "variables return with their service",
 		"removal by down", "removal by service rm", "action waits for an image", "leader undoes half an apply",
-		"leader undoes a failed apply", "recovery from a fault", "capacity of a worker"}
+		"leader undoes a failed apply", "recovery from a fault", "capacity of a worker",
+		"rollback for failed requests", "rollback for a closed port", "late port awaited",
+		"rollback for another service's migration", "container stays down with no",
+		"container stays down with on-failure:2", "protection kept by rollback", "protection kept by rollbackproject"}
 	for _, way := range []string{"with code", "with data", "with part of the data", "to a renamed volume",
 		"past a removed service", "past a service added again", "after a node has left", "after a prune"} {
 		paths = append(paths, "way back "+way)

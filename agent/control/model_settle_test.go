@@ -39,6 +39,7 @@ func (m *clusterModel) settle() {
 		}
 		for _, c := range n.containers {
 			c.hung, c.affliction = false, ""
+			c.broken = c.broken && !c.spec.LimitsRestarts() // only a user would restart it
 		}
 	}
 	m.restoreDependencies()
@@ -127,6 +128,9 @@ func (m *clusterModel) recoverStoppedNodes() {
 // isRoutine reports whether a command belongs to what a quiet cluster does forever: jobs, backups, and
 // the restarts of containers that cannot run.
 func (m *clusterModel) isRoutine(e, previous logEntry) bool {
+	if e.command.Kind() == fsm.KindReportResponses {
+		return true
+	}
 	if !m.isLoop(e.source) { // a node may report what has changed
 		return e.refusal == nil && e.state.Changed != previous.state.Changed
 	}
@@ -204,6 +208,8 @@ func (m *clusterModel) problemOf(sv fsm.Service) string {
 		return "is not removed"
 	case sv.Stopped || sv.Completed():
 		wanted = 0
+	case sv.HasDownContainer():
+		return "has a container that stays down"
 	case sv.Newest().Outcome != fsm.Good:
 		return "is not rolled out"
 	}
@@ -237,6 +243,9 @@ func (m *clusterModel) hasCauseBesideImage(sv fsm.Service) bool {
 	if p.Preview.Sleep.NoRoom != "" || isBadRevision(sv.Newest()) || m.hasRunFailedByFault(sv) || m.hasDrainedNode() {
 		return true
 	}
+	if m.awaitsStoppedMigration(sv) {
+		return true
+	}
 	for name := range sv.Spec.DependsOn {
 		if other, exists := m.s.Service(name); !exists || other.Stopped || m.problemOf(other) != "" {
 			return true
@@ -251,7 +260,7 @@ func (m *clusterModel) hasCauseBesideImage(sv fsm.Service) bool {
 func (m *clusterModel) saysWhy(sv fsm.Service) bool {
 	_, failed := sv.FailedRun()
 	_, blocked := m.s.DependencyWait(sv)
-	return failed || blocked || sv.Newest().Outcome == fsm.Failed && sv.Newest().Reason != "" || UnplacedRows(m.s, m.now)[sv.Name].Reason != "" ||
+	return failed || blocked || sv.HasDownContainer() || sv.Newest().Outcome == fsm.Failed && sv.Newest().Reason != "" || UnplacedRows(m.s, m.now)[sv.Name].Reason != "" ||
 		slices.ContainsFunc(m.s.Rows(sv.Name), func(row fsm.Container) bool { return !row.Status && row.Reason != "" }) ||
 		slices.ContainsFunc(Upcoming(m.s, m.now, nil), func(p Pending) bool {
 			return strings.Contains(p.What+p.Reason, sv.Name) && !strings.HasSuffix(p.Reason, "updated and healthy")
@@ -333,7 +342,7 @@ func (m *clusterModel) repair() {
 		case p.IsPreview():
 			m.request(fsm.RemovePreview{Parent: p.Preview.Parent, Name: p.Preview.Name})
 		case isBadRevision(sv.Newest()) || sv.Newest().Outcome == fsm.Failed || len(sv.Spec.DependsOn) > 0,
-			!m.isObtainable(sv.Spec.Image):
+			!m.isObtainable(sv.Spec.Image), sv.HasDownContainer(), m.awaitsStoppedMigration(sv):
 			spec := sv.Spec
 			spec.Image, spec.Before, spec.DependsOn = m.unique("good"), nil, nil
 			m.request(resolved(fsm.PutService{Spec: spec}))

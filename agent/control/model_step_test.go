@@ -81,7 +81,7 @@ func stepKinds() []stepKind {
 		{"slow-down", 2, node, nil, true, onNode(func(_ *model, n *modelNode, _ []string) { n.slow = true })},
 		{"wipe", 1, node, nil, true, onNode((*model).wipe)},
 		{"recover", 6, nil, nodeNames, false, (*model).recoverNodes},
-		{"crash", 2, [][]string{serviceArgument, nodeArgument}, nil, true, onContainer(func(n *modelNode, c *modelContainer) { n.kill(c, "exit code 137") })},
+		{"crash", 2, [][]string{serviceArgument, nodeArgument}, nil, true, onContainer(func(n *modelNode, c *modelContainer) { n.crash(c, "exit code 137") })},
 		{"hang", 1, [][]string{serviceArgument, nodeArgument}, nil, true, onContainer(func(_ *modelNode, c *modelContainer) { c.hung = true })},
 
 		// Only the histories of addDeployments and addWaysBack have the verbs without a weight.
@@ -119,7 +119,7 @@ func (m *clusterModel) runStep(line string) {
 		}
 		for i := range max(len(args), len(k.arguments)) {
 			choices := append(slices.Clip(k.arguments), k.options)[min(i, len(k.arguments))]
-			if i >= len(args) || !slices.Contains(slices.Concat(choices, workerWords), args[i]) {
+			if i >= len(args) || !slices.Contains(slices.Concat(choices, workerWords, updateWords), args[i]) {
 				m.fail(promiseValidStep, "%q: expected one of %q as word %d", line, choices, i+2)
 			}
 			args[i] = m.nodeInRole(args[i])

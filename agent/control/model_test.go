@@ -10,6 +10,8 @@ package control
 //	rollback, settle                 more promises
 //	image, env, health, repair       their steps and promises
 //	worker                           the same for services that never listen
+//	update, requests, migration,     the same for versions that start, but do not quite work
+//	restart
 //	deployment, rollback_way_back    what each deployment ran, and whether a rollback returns to that
 //	generator, search                making, running and shrinking histories
 
@@ -71,6 +73,7 @@ type clusterModel struct {
 	rollbacks   rollbackHistory
 	releases    map[uint64]*modelRelease // by deployment
 	variables   variableHistory
+	updates     updateHistory
 	promises    promises
 	data        dataHistory
 	triedWays   map[string]bool // see checkWaysBack
@@ -109,6 +112,7 @@ func newClusterModel(stats *modelStats) *clusterModel {
 	m.rollbacks = newRollbackHistory()
 	m.releases = map[uint64]*modelRelease{}
 	m.variables = newVariableHistory()
+	m.updates = newUpdateHistory()
 	m.outages = map[string]dependencyOutage{}
 	m.triedWays = map[string]bool{}
 	setup := []fsm.Command{fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel,
@@ -282,7 +286,7 @@ func (m *clusterModel) deliverDue() {
 // deliver commits the commands of a proposal until one is delayed or lost. A user stops at a refusal.
 func (m *clusterModel) deliver(p *proposal) {
 	for ; len(p.commands) > 0 && m.leader != nil; p.commands, p.delayed = p.commands[1:], false {
-		c, fate, delay := p.commands[0], 0, int64(0)
+		c, fate, delay := m.withMigrationRevisions(p.commands[0]), 0, int64(0)
 		if m.noise != 0 && !p.delayed {
 			name := fmt.Sprint(c.Kind(), len(p.commands))
 			fate, delay = m.draw(100, p.source, name), int64(passTime+m.draw(maxProposalDelay, name, p.source))

@@ -79,6 +79,7 @@ func (m *clusterModel) newSpec(project, service string, options []string) appspe
 	}
 	for _, option := range options {
 		setOption(&s, option)
+		m.setUpdateOption(&s, option)
 	}
 	s.Image = m.unique(s.Image)
 	if has("built") && m.leader != nil {

@@ -2,6 +2,7 @@ package control
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -88,6 +89,12 @@ func checkCode(c fsm.Command) error {
 	case fsm.EndRollout:
 		source, code, reason = fsm.TextOfRevision, c.Code, c.Reason
 	}
+
+	// No text stands for these codes, because every program that knows them reads the field.
+	if slices.Contains([]fsm.CauseCode{fsm.CauseCheckPending, fsm.CauseCheckNeverPassed, fsm.CauseAwaitedPort}, code) {
+		return nil
+	}
+
 	if want := fsm.ParseCause(source, reason).Code; reason != "" && code != want {
 		return fmt.Errorf("%s has the code %q for %q, want %q", commandName(c), code, reason, want)
 	}
