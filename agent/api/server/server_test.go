@@ -25,7 +25,7 @@ func TestJSONKeysAreStable(t *testing.T) {
 	_, c := startLeader(t)
 	for path, want := range map[string]string{
 		"/v1/ps": `[{"service":"acts","number":1,"node":"n1","addr":"10.0.0.1:8000","port":8000,"status":true,"turn":1,"generation":1,"phase":"running","image":"acts:1","reason":"healthy","code":"other",` +
-			`"state":"healthy","started":"1970-01-01T00:00:04Z","restarts":0}]`,
+			`"state":"healthy","started":"1970-01-01T00:00:04Z","restarts":0,"steady_in_ms":10000}]`,
 		"/v1/nodes": `[{"id":"n1","addr":"10.0.0.1","proxy_addr":"10.0.0.1:80","role":"leader","status":"alive","applied_index":6,"version":"v1"}]`,
 		"/v1/status": `{"cluster_id":"c1","leader":"n1","term":1,"commit_index":6,"quorum":true,"turn_mode":"leased",` +
 			`"services":[{"name":"acts","desired":0,"healthy":1,"min":1,"max":10,"turn":0,"requests_in_window":0,"scale_reason":"","rollout":{"revision":1,"outcome":"rolling","reason":"","runs":1},` +
