@@ -136,6 +136,9 @@ func (a Commands) restoreCluster(
 // checkEverythingIsBack fails if a restore that has ended leaves something missing or stopped.
 func (a Commands) checkEverythingIsBack(report api.ClusterRestoreReport, rehearsal bool) error {
 	var missing []string
+	if report.Exported.IsZero() && !rehearsal {
+		missing = append(missing, "cannot return: the services, because there is no export")
+	}
 	if len(report.Lost) > 0 {
 		missing = append(missing, "cannot return: "+strings.Join(report.Lost, ", "))
 	}

@@ -10,7 +10,10 @@ import (
 
 func TestClusterRestoreFailsUnlessEverythingIsBack(t *testing.T) {
 	const stopped, lost = `"stopped":["db","web"]`, `"lost":["project shop"]`
+	const noExport = `"exported":"0001-01-01T00:00:00Z"`
 	for name, c := range map[string]struct{ report, flags, wantErr string }{
+		"no export":                 {report: noExport, wantErr: "cannot return: the services, because there is no export"},
+		"a rehearsal of volumes":    {report: noExport, flags: "--rehearse"},
 		"everything is back":        {report: `"started":["web"]`, flags: "--wait 0"},
 		"a rehearsal starts none":   {report: stopped, flags: "--rehearse"},
 		"a dry run":                 {report: stopped, flags: "--dry-run"},
@@ -25,7 +28,8 @@ func TestClusterRestoreFailsUnlessEverythingIsBack(t *testing.T) {
 			t.Chdir(t.TempDir())
 			t.Setenv("ORCH_ADDR", "run/orchd.sock")
 			clitest.ServeFixedResponses(t, "run/orchd.sock", map[string]string{
-				"/v1/backup/restore": `{"report":{"cluster":"c1","next":[{"what":"Point DNS."}],` + c.report + "}}\n",
+				"/v1/backup/restore": `{"report":{"cluster":"c1","exported":"2026-01-01T00:00:00Z",` +
+					`"next":[{"what":"Point DNS."}],` + c.report + "}}\n",
 			})
 			clitest.WriteTestFile(t, "password", "secret")
 
