@@ -120,7 +120,7 @@ func (a *applier) followLeaderRollback(project string, d api.DeploymentInfo) err
 // followRollback waits for a rollback, and returns its outcome as an error.
 func (a *applier) followRollback(p api.ProjectRollbackPlan) error {
 	project := p.Project
-	a.locks.waiting.Store(true)
+	a.locks.giveUp(a.ctx)
 	fmt.Fprintf(a.Stderr, "the apply has failed: rolling project %s back to deployment %d\n", project, p.To)
 	a.printRollbackWarnings(p)
 	outcome := fmt.Sprintf("project %s was rolled back to deployment %d", project, p.To)

@@ -40,6 +40,8 @@ type projectLocks struct {
 	prompting atomic.Bool
 	// waiting is set once nothing is left to change. A lost lock is then no reason to stop.
 	waiting atomic.Bool
+	// released is set once the locks are given up for good.
+	released atomic.Bool
 }
 
 // errLockLost is the cause with which the command's context ends if another apply has taken over.
@@ -62,7 +64,7 @@ func (a *applier) holdLocks() (unlock func(error) error) {
 	go func() {
 		defer close(released)
 		a.locks.keepRenewed(ctx, cancel)
-		a.locks.release(ctx)
+		a.locks.giveUp(ctx)
 	}()
 
 	a.ctx = ctx
@@ -162,7 +164,7 @@ func (l *projectLocks) keepRenewed(ctx context.Context, lose func(error)) {
 			return
 		case <-ticker.C:
 		}
-		if l.prompting.Load() {
+		if l.prompting.Load() || l.released.Load() {
 			continue
 		}
 		if err := l.renew(ctx, lockRenewInterval); errors.Is(err, errLockLost) && !l.waiting.Load() {
@@ -191,6 +193,14 @@ func (l *projectLocks) release(ctx context.Context) {
 	defer cancel()
 	for _, project := range l.projects {
 		l.client.UnlockProject(ctx, project, l.id)
+	}
+}
+
+// giveUp releases the locks once the command changes nothing more, so that a fix does not queue behind its wait.
+func (l *projectLocks) giveUp(ctx context.Context) {
+	l.waiting.Store(true)
+	if !l.released.Swap(true) {
+		l.release(ctx)
 	}
 }
 
@@ -223,6 +233,8 @@ type ProjectLock struct {
 	Client *api.Client
 	// Confirm is the session's, and lets the lock expire while the user is at the prompt.
 	Confirm func(cmd *cobra.Command, yes bool, question string) error
+	// GiveUp lets other commands go ahead while this one only waits.
+	GiveUp func()
 	// Unlock must be called even if Lock has failed. It takes and returns the error of the command.
 	Unlock func(error) error
 }
@@ -255,5 +267,6 @@ func Lock(cmd *cobra.Command, session *cli.Session, c *api.Client, project strin
 		return release(err)
 	}
 
-	return ProjectLock{Client: a.client, Confirm: confirm, Unlock: unlock}, err
+	giveUp := func() { a.locks.giveUp(parent) }
+	return ProjectLock{Client: a.client, Confirm: confirm, GiveUp: giveUp, Unlock: unlock}, err
 }

@@ -306,8 +306,10 @@ func (t *rehearsalTarget) specsAfter(c change) ([]appspec.Spec, error) {
 // runServices starts first what the deployment would find running. A migration may rely on its database without
 // depends_on, and that has yet to recover from the copy.
 func (t *closedCopy) runServices(services []rehearsedService) error {
-	session, limit := *t.Session, cmp.Or(t.waitLimit, await.RolloutWait) // even with --wait 0
-	session.Stdout = io.Discard                                          // scripts look there for the end of the real rollouts
+	limit := cmp.Or(t.waitLimit, await.RolloutWait) // even with --wait 0
+
+	session := *t.Session
+	session.Stdout = io.Discard // scripts look there for the end of the real rollouts
 
 	awaitStatus := func(check func(rehearsedService, api.ServiceStatus) (string, error)) error {
 		fetch := (*api.Client).Status

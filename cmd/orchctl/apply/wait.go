@@ -21,6 +21,14 @@ func (a *applier) waits() bool { return a.waitLimit != 0 && !a.dry }
 // wait waits until the services are rolled out and can be reached at their published ports.
 func (a *applier) wait(specs []appspec.Spec, plans []Result) error {
 	a.locks.waiting.Store(true)
+	// The lock keeps a preview awake, and a take-over is not finished with its rollouts.
+	keepsLock := a.target().isDisposable() || a.takeOver
+	// --atomic may still roll back, and another apply would stop a migration halfway.
+	needsLock := a.atomic || slices.ContainsFunc(plans, func(p Result) bool { return p.Applied && p.Migrates })
+	if !keepsLock && !needsLock {
+		a.locks.giveUp(a.ctx)
+	}
+
 	began := time.Now()
 	deadline := began.Add(a.waitLimit)
 	watches, err := a.waitForRollouts(plans)
@@ -28,10 +36,19 @@ func (a *applier) wait(specs []appspec.Spec, plans []Result) error {
 	if err == nil {
 		err = a.waitForPublishedPorts(specs, deadline)
 	}
-	if err == nil {
-		a.printLive(watches)
+	if err != nil {
+		return err
 	}
-	return err
+
+	if !keepsLock {
+		a.locks.giveUp(a.ctx)
+	}
+	if err := await.Requests(a.ctx, a.Session, a.client, watches, deadline); err != nil {
+		return err
+	}
+
+	a.printLive(watches)
+	return nil
 }
 
 // waitForRollouts waits for the revisions of plans, including those that an earlier command created
@@ -44,7 +61,7 @@ func (a *applier) waitForRollouts(plans []Result) (watches []*await.Rollout, err
 		watches = append(watches, &await.Rollout{Service: p.Service, Revision: p.Revision, Earlier: !p.Applied,
 			Revived: p.Applied && p.Removing, Atomic: a.atomic})
 	}
-	return watches, await.Revisions(a.ctx, a.Session, a.client, watches, a.waitLimit)
+	return watches, await.RolledOut(a.ctx, a.Session, a.client, watches, a.waitLimit)
 }
 
 // waitForPublishedPorts waits until no container has a port that one of the specs publishes, because

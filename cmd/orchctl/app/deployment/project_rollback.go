@@ -107,9 +107,25 @@ func (r projectRollback) send(request api.ProjectRollbackRequest) (api.ProjectRo
 	return r.client.RollBackProject(ctx, r.Project.Name, request)
 }
 
+// lock does not wait for an apply that has made all its changes and is rolling out, because the user may be rolling
+// back to end just that. A rollback with data always takes the lock.
+func (r projectRollback) lock() (apply.ProjectLock, error) {
+	ctx, cancel := context.WithTimeout(r.cmd.Context(), r.Timeout)
+	defer cancel()
+
+	list, _ := r.client.Deployments(ctx, r.Project.Name) // the lock reports a node that fails
+	isRollingOut := len(list) > 0 && list[0].Command == fsm.CommandApply && list[0].Outcome == fsm.Rolling
+	if isRollingOut && !r.withData {
+		unlock := func(err error) error { return err }
+		return apply.ProjectLock{Client: r.client, Confirm: r.Confirm, Unlock: unlock}, nil
+	}
+
+	return apply.Lock(r.cmd, r.Session, r.client, r.Project.Name, r.lockTimeout)
+}
+
 // confirmAndCommit plans again under the project's lock. The commit fails if another deployment came in between.
 func (r *projectRollback) confirmAndCommit() (p api.ProjectRollbackPlan, err error) {
-	lock, err := apply.Lock(r.cmd, r.Session, r.client, r.Project.Name, r.lockTimeout)
+	lock, err := r.lock()
 	defer func() { err = lock.Unlock(err) }()
 
 	if err != nil {

@@ -204,19 +204,20 @@ func (e *envChange) findProject(ctx context.Context, c *api.Client) (project str
 	return project, err
 }
 
-// run holds the lock until the rollouts end, so that an apply does not replace the revisions meanwhile.
+// run holds the lock only for the change, so that a fix does not queue behind the wait.
 func (e *envChange) run(ctx context.Context, c *api.Client, send envSender) (err error) {
 	if e.project, err = e.findProject(ctx, c); err != nil {
 		return err
 	}
 
+	giveUpLock := func() {}
 	if e.project != "" {
 		lock, lockErr := apply.Lock(e.cmd, e.Session, c, e.project, e.lockTimeout)
 		defer func() { err = lock.Unlock(err) }()
 		if lockErr != nil {
 			return lockErr
 		}
-		c = lock.Client
+		c, giveUpLock = lock.Client, lock.GiveUp
 	}
 
 	ctx, cancel := context.WithTimeout(e.cmd.Context(), e.Timeout)
@@ -232,6 +233,7 @@ func (e *envChange) run(ctx context.Context, c *api.Client, send envSender) (err
 		return err
 	}
 
+	giveUpLock()
 	began := time.Now()
 	if err = await.Revisions(e.cmd.Context(), e.Session, c, rollouts, e.wait); err != nil {
 		return await.RepeatCounts(errors.Join(err, e.valuesAfterFailure(c, result.changes)))

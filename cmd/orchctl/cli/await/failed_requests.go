@@ -34,9 +34,9 @@ const (
 // rollback, because an outage that began during the update looks the same.
 var ErrFailsRequests = errors.New("fails its requests")
 
-// checkRequests fails if a version that was rolled out fails its requests, and the one before did not. It covers what
+// Requests fails if a version that was rolled out fails its requests, and the one before did not. It covers what
 // the cluster cannot judge: versions that did not serve together, or only briefly.
-func checkRequests(ctx context.Context, session *cli.Session, c *api.Client, watches []*Rollout,
+func Requests(ctx context.Context, session *cli.Session, c *api.Client, watches []*Rollout,
 	deadline time.Time) error {
 	var failures []error
 	for _, w := range watches {
@@ -49,11 +49,17 @@ func checkRequests(ctx context.Context, session *cli.Session, c *api.Client, wat
 	return errors.Join(failures...)
 }
 
-// recentUpdate returns the revision, if it has just replaced another build. That includes the revision of an earlier
-// command, so that a repeated command has the result of the first.
+// recentUpdate returns the revision, if it has replaced another build just now, or has failed its requests ever since.
+// That includes the revision of an earlier command, so that a repeated command has the result of the first.
 func (w *Rollout) recentUpdate() (api.RevisionInfo, bool) {
 	i := slices.IndexFunc(w.history, func(r api.RevisionInfo) bool { return r.Revision == w.Revision })
-	if i < 0 || (!w.finished && time.Since(w.history[i].At) > statsRange) {
+	if i < 0 {
+		return api.RevisionInfo{}, false
+	}
+
+	applied := w.history[i].At
+	isRecent := w.finished || time.Since(applied) <= statsRange
+	if !isRecent && !w.hasFailedEverSince(applied) {
 		return api.RevisionInfo{}, false
 	}
 
@@ -67,6 +73,11 @@ func (w *Rollout) recentUpdate() (api.RevisionInfo, bool) {
 	}
 
 	return api.RevisionInfo{}, false
+}
+
+// hasFailedEverSince reports whether the service is failing, and began to soon after an update.
+func (w *Rollout) hasFailedEverSince(applied time.Time) bool {
+	return w.failing != nil && !w.failing.Since.Before(applied) && w.failing.Since.Sub(applied) <= statsRange
 }
 
 // requestCheck judges one update. Whatever it cannot read counts as no requests, because the rollout has succeeded.
@@ -110,7 +121,11 @@ func (r *requestCheck) run(ctx context.Context, deadline time.Time) error {
 		return nil
 	}
 
-	if r.recovers(ctx, spec, deadline) {
+	recovered := r.recovers(ctx, spec, deadline)
+	if newest := r.readNewestRevision(ctx); newest > r.revision.Revision { // the requests may be that one's
+		return fmt.Errorf("service %s: %w", r.rollout.Service, replacedError(r.revision.Revision, newest))
+	}
+	if recovered {
 		return nil
 	}
 
@@ -287,6 +302,11 @@ func (r *requestCheck) readLastStart(ctx context.Context) time.Time {
 		}
 	}
 	return last
+}
+
+func (r *requestCheck) readNewestRevision(ctx context.Context) uint64 {
+	o, _ := read(ctx, r, (*api.Client).Overview)
+	return o.Services[r.rollout.Service].Revision
 }
 
 func (r *requestCheck) readSpec(ctx context.Context) appspec.Spec {

@@ -21,8 +21,38 @@ func HealthChecks(ctx context.Context, session *cli.Session, c *api.Client, serv
 	}
 
 	remaining := max(limit-time.Since(began), session.Timeout) // a rollout may end at the last moment
-	check := func(s api.Status) (string, error) { return checkUnpassed(s, services) }
-	return PollUntil(ctx, session, c, time.Now().Add(remaining), limit, (*api.Client).Status, check)
+	watch := checkWatch{services: services, revisions: map[string]uint64{}}
+	return PollUntil(ctx, session, c, time.Now().Add(remaining), limit, (*api.Client).Overview, watch.check)
+}
+
+// checkWatch follows the health checks of services.
+type checkWatch struct {
+	services  []string
+	revisions map[string]uint64 // of each service that was seen with a check that has not passed
+}
+
+// check fails if such a service is replaced or stopped, because its check would then seem to have passed.
+func (w checkWatch) check(o api.Overview) (pending string, err error) {
+	for _, name := range w.services {
+		s := watchService(o, name)
+		newest := o.Services[name].Revision
+		if s.status.UnpassedCheck != nil {
+			w.revisions[name] = cmp.Or(w.revisions[name], newest)
+		}
+
+		awaited, isAwaited := w.revisions[name]
+		if !isAwaited {
+			continue
+		}
+		if err := s.checkIntent(wantRunning); err != nil {
+			return "", fmt.Errorf("service %s: %w", name, err)
+		}
+		if newest > awaited {
+			return "", fmt.Errorf("service %s: %w", name, replacedError(awaited, newest))
+		}
+	}
+
+	return checkUnpassed(o.Status, w.services)
 }
 
 // checkUnpassed returns a check that may still pass, or an error with those that are overdue.

@@ -37,8 +37,9 @@ func TestApplyWaitsForACheckThatMayStillPass(t *testing.T) {
 
 	var polls atomic.Int32
 	clitest.InterceptRequests(t, func(_ http.ResponseWriter, r *http.Request) bool {
-		isRolledOut := clitest.NewestOf(c.FakeLeader, "worker").Number == 2
-		if r.URL.Path == "/v1/status" && isRolledOut && polls.Add(1) == 4 {
+		newest := clitest.NewestOf(c.FakeLeader, "worker")
+		isRolledOut := newest.Number == 2 && newest.Outcome == fsm.Good
+		if r.URL.Path == "/v1/overview" && isRolledOut && polls.Add(1) == 4 {
 			c.Commit(fsm.SetStatus{Row: c.Row("worker", 1).Row(), Status: true})
 		}
 		return false

@@ -44,6 +44,7 @@ type Rollout struct {
 	crashes  crashWatch
 	stuck    stuckTimer
 	failures failureWatch
+	failing  *api.RequestAlert // of the service, at the last poll
 	// allStable is set if no container may be crashing. Otherwise, a revision that is good needs one that is not.
 	allStable bool
 }
@@ -51,17 +52,17 @@ type Rollout struct {
 // Finished reports whether Revisions has said that the rollout finished.
 func (w *Rollout) Finished() bool { return w.finished }
 
-// Revisions waits until every revision is rolled out. It fails as soon as one has failed or is stuck, and in the end
-// if one fails its requests.
+// Revisions is RolledOut, followed by Requests.
 func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches []*Rollout, limit time.Duration) error {
 	deadline := time.Now().Add(limit)
-	if err := waitForRevisions(ctx, session, c, watches, limit); err != nil {
+	if err := RolledOut(ctx, session, c, watches, limit); err != nil {
 		return err
 	}
-	return checkRequests(ctx, session, c, watches, deadline)
+	return Requests(ctx, session, c, watches, deadline)
 }
 
-func waitForRevisions(ctx context.Context, session *cli.Session, c *api.Client, watches []*Rollout,
+// RolledOut waits until every revision is rolled out. It fails as soon as one has failed, is stuck or is replaced.
+func RolledOut(ctx context.Context, session *cli.Session, c *api.Client, watches []*Rollout,
 	limit time.Duration) error {
 	if len(watches) == 0 {
 		return nil
@@ -151,12 +152,13 @@ func checkRollout(ctx context.Context, session *cli.Session, c *api.Client, w *R
 
 	i := slices.IndexFunc(w.history, func(r api.RevisionInfo) bool { return r.Revision == w.Revision })
 	if i < 0 && w.history[0].Revision > w.Revision {
-		return "", fmt.Errorf("revision %d was replaced by revision %d", w.Revision, w.history[0].Revision)
+		return "", replacedError(w.Revision, w.history[0].Revision)
 	} else if i < 0 {
 		return fmt.Sprintf("this node does not have revision %d of %s yet", w.Revision, w.Service), nil
 	}
 
 	r := w.history[i]
+	w.failing = s.status.Failing
 	down := w.isDown(s)
 	if r.Outcome != fsm.Good || down {
 		r.Reason = w.showCause(ctx, session, c, r, s)
@@ -173,6 +175,9 @@ func checkRollout(ctx context.Context, session *cli.Session, c *api.Client, w *R
 	case r.Outcome == fsm.Rolling, r.Outcome == fsm.Good && down, w.recovers(s):
 		w.rolling = true
 		pending, w.state = s.rolloutProgress(r)
+		if s.cluster.Status.Leader == "" {
+			pending, w.state = noLeader, progressState{obstacle: noLeader}
+		}
 		return pending, w.checkStuck(s, r)
 	case r.Outcome == fsm.Good && w.Earlier && !w.rolling:
 		return "", nil // the plan has said that nothing changes
@@ -180,6 +185,14 @@ func checkRollout(ctx context.Context, session *cli.Session, c *api.Client, w *R
 
 	w.finished = r.Outcome == fsm.Good && !r.Completed
 	return "", w.reportOutcome(session, r)
+}
+
+// noLeader replaces the progress, which a node without a leader does not know.
+const noLeader = "the node has no leader; see 'orchctl status'"
+
+// replacedError ends a wait whose revision is no longer the one that the service is meant to run.
+func replacedError(revision, newest uint64) error {
+	return fmt.Errorf("revision %d was replaced: another command has made revision %d", revision, newest)
 }
 
 // isDown reports whether the service lacks a container that serves. One that is healthy between two crashes does not.
@@ -231,17 +244,15 @@ func (w *Rollout) reportOutcome(session *cli.Session, r api.RevisionInfo) error 
 	printResponses(out, service, r.Responses)
 
 	switch {
+	case r.Outcome == fsm.Replaced:
+		return replacedError(r.Revision, w.history[0].Revision)
 	case r.Outcome != fsm.Good:
-		outcome := string(r.Outcome)
-		if r.Outcome == fsm.Replaced {
-			outcome = "was replaced"
-		}
 		advice := "the rollout of %s has not succeeded; run 'orchctl history %[1]s' to see the current revision"
 		if next := w.history[0]; next.Revision == r.Revision+1 && next.From != 0 {
 			advice = fmt.Sprintf("the update of %%s has failed, and it is rolled back to revision %d; "+
 				"see 'orchctl history %%[1]s'", next.From)
 		}
-		return withCounts(w.failure(fmt.Sprintf("revision %d %s: %s", r.Revision, outcome, r.Reason), advice), r)
+		return withCounts(w.failure(fmt.Sprintf("revision %d %s: %s", r.Revision, r.Outcome, r.Reason), advice), r)
 	case r.Completed:
 		fmt.Fprintf(out, "service %s: revision %d has completed\n", service, r.Revision)
 	default:

@@ -111,6 +111,14 @@ func TestWaitGivesUpAfterAMinuteOnWhatNeedsItsUser(t *testing.T) {
 	}
 }
 
+func TestWaitSaysThatTheNodeHasNoLeader(t *testing.T) {
+	w := &Rollout{Service: "web", Revision: 1, history: []api.RevisionInfo{{Revision: 1, Outcome: fsm.Rolling}}}
+	text, _ := checkRollout(t.Context(), &cli.Session{}, nil, w, watchedService{name: "web"})
+	if !strings.Contains(text, "has no leader") {
+		t.Errorf("progress = %q, want the lack of a leader", text)
+	}
+}
+
 func TestAtomicDoesNotSayThatAStuckRolloutGoesOn(t *testing.T) {
 	_, err := waitInVirtualTime(t, Rollout{Atomic: true}, fsm.Rolling, lackNode)
 	if err == nil || !strings.HasSuffix(err.Error(), "(no node has disk=ssd)") {
