@@ -50,6 +50,21 @@ func TestLogHasOneLineForACrashLoop(t *testing.T) {
 	})
 }
 
+func TestProgressSaysWhenAnUnhealthyUpdateIsRolledBack(t *testing.T) {
+	row := api.Row{Service: "web", Number: 2, Node: "n1", Phase: fsm.Running, State: api.StateStarting,
+		Reason: "connection refused"}
+	row.Code = fsm.CauseCannotRun
+	s := watchedService{name: "web", rows: []api.Row{row}}
+	s.cluster.Status.Pending = []api.Pending{{DueInMS: 18 * 60_000,
+		Cause: fsm.Cause{Code: fsm.CauseRollBack, Service: "web"}}}
+
+	got, _ := s.rolloutProgress(api.RevisionInfo{})
+	want := "web/2 on n1 is running: connection refused (if that lasts, it is rolled back in 18m)"
+	if got != want {
+		t.Errorf("progress = %q, want %q", got, want)
+	}
+}
+
 func TestLogHasALineForEachStepOfAnUpdate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		got := logOf(25, func(second int, old, fresh api.Row) []api.Row {

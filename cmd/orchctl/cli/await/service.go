@@ -62,6 +62,9 @@ func (s watchedService) rolloutProgress(r api.RevisionInfo) (string, progressSta
 	}
 
 	text, state := s.progressWithState()
+	if state.trouble != "" && state.trouble != api.StateCrashing { // a crash loop is rolled back sooner
+		return text + s.rollbackOutlook(), state
+	}
 	if state != (progressState{}) || len(s.rows) == 0 {
 		return text, state
 	}
@@ -75,6 +78,20 @@ func (s watchedService) rolloutProgress(r api.RevisionInfo) (string, progressSta
 	text = fmt.Sprintf("%s/%d on %s must stay healthy for another %s (rollout.steady)",
 		row.Service, row.Number, row.Node, appspec.FormatDuration(left))
 	return text, progressState{step: api.StateHealthy, container: row.Number}
+}
+
+// rollbackOutlook says when the cluster will give up on the update, or returns "". That can take many minutes.
+func (s watchedService) rollbackOutlook() string {
+	for _, p := range s.cluster.Status.Pending {
+		if p.Service == s.name && p.Code == fsm.CauseRollBack && p.DueInMS > 0 {
+			return " (if that lasts, it is rolled back in " + formatDue(p) + ")"
+		}
+	}
+	return ""
+}
+
+func formatDue(p api.Pending) string {
+	return appspec.FormatDuration((time.Duration(p.DueInMS) * time.Millisecond).Round(time.Second))
 }
 
 // progress describes what keeps a service from being healthy and up to date.
@@ -116,8 +133,7 @@ func (s watchedService) progressWithState() (string, progressState) {
 			return quotedOutputRE.ReplaceAllString(p.Reason, "$1"), progressState{obstacle: withoutMeasures(obstacle)}
 		case p.Code == fsm.CauseStartService, p.Code == fsm.CauseRollBack:
 			if p.Code == fsm.CauseRollBack && p.DueInMS > 0 { // or it reads as if the rollback had begun
-				due := (time.Duration(p.DueInMS) * time.Millisecond).Round(time.Second)
-				p.What = "in " + appspec.FormatDuration(due) + ", orch will " + p.What
+				p.What = "in " + formatDue(p) + ", orch will " + p.What
 			}
 			return p.What + ": " + p.Reason, progressState{code: p.Code, obstacle: withoutMeasures(obstacle)}
 		}
