@@ -48,8 +48,25 @@ func (a *applier) handleFailure(specs []appspec.Spec, plans []Result, err error)
 	}
 	if a.atomic {
 		err = await.RepeatCounts(a.rollBack(specs[0].Project, plans, err))
+	} else {
+		err = a.explainMixedVersions(specs, err)
 	}
 	return await.WithDataAdvice(a.ctx, a.Session, a.client, err, projectsOf(specs)...)
+}
+
+// explainMixedVersions adds to a failure which services keep their new version.
+func (a *applier) explainMixedVersions(specs []appspec.Spec, failure error) error {
+	updated := await.UpdatedBesideFailure(a.rolledOut.watches)
+	if len(updated) == 0 || a.target().isDisposable() {
+		return failure
+	}
+
+	advice := "'orchctl rollback SERVICE' returns one"
+	if projects := projectsOf(specs); len(projects) == 1 {
+		advice = fmt.Sprintf("'orchctl rollback -p %s' returns the whole project", projects[0])
+	}
+	return fmt.Errorf("%w\nthe apply has failed, but the new version stays in %s; %s", failure,
+		strings.Join(updated, ", "), advice)
 }
 
 // rollBack undoes the command's deployment, and returns its failure with the outcome. Each step polls, because the

@@ -139,6 +139,24 @@ func TestAtomicRollsBackAndSaysWhatStayed(t *testing.T) {
 	}
 }
 
+func TestFailedApplyNamesTheServicesThatKeepTheirNewVersion(t *testing.T) {
+	c := clitest.ServeRelease(t, "")
+	result := c.RunInBackground("apply -f shop.yaml --yes --wait 1m")
+	c.WaitForRevision("worker", 2)
+	c.WaitForRevision("web", 2)
+	c.EndRollouts(fsm.Good, "worker")
+	c.EndRollouts(fsm.Failed, "web")
+
+	_, err := result()
+	clitest.WantError(t, err, "service web: revision 2 failed",
+		"the new version stays in worker; 'orchctl rollback -p shop' returns the whole project")
+
+	clitest.MustRun(t, "rollback", "-p", "shop", "--yes")
+	if image := clitest.NewestOf(c.FakeLeader, "worker").Spec.Image; image != "app:1" {
+		t.Errorf("worker has %s after the advised rollback, want app:1", image)
+	}
+}
+
 func TestAtomicRollsBackOnlyItsOwnDeployment(t *testing.T) {
 	c := clitest.ServeRelease(t, "")
 	var refused atomic.Int32 // counts down to the change that fails
