@@ -24,8 +24,8 @@ const (
 	scoreFade    = 5 * time.Second
 )
 
-// ErrorTotals is what one proxy has seen of an update that has the default error limit. An error is a failed request
-// that did not hang.
+// ErrorTotals is what one proxy has seen of an update that has the default error limit. It leaves out the new
+// version's requests that hung.
 type ErrorTotals struct {
 	// Requests are those of the new version, also in windows without a response of the old one.
 	Requests int64 `json:"requests"`

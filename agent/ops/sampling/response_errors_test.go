@@ -31,6 +31,11 @@ func TestErrorsAreReportedForTheDefaultLimit(t *testing.T) {
 		}},
 		"an unfinished upgrade": {fsm.SafeDefaultsLevel - 1, false, func(f *responseFixture) { f.serveSecond(50, 50, 0, 50) }},
 		"it fails":              {fsm.SafeDefaultsLevel, true, func(f *responseFixture) { f.serveSecond(50, 50, 0, 50) }},
+		"it fails, and then hangs": {fsm.SafeDefaultsLevel, true, func(f *responseFixture) {
+			f.serveSecond(50, 50, 0, 50)
+			time.Sleep(responseInterval)
+			hang(f, 3, 1, 0)
+		}},
 		"it recovers alone, after a restart of the daemon": {fsm.SafeDefaultsLevel, false, func(f *responseFixture) {
 			f.serveSecond(50, 50, 0, 50)
 			f.stop()

@@ -69,14 +69,15 @@ func (s windowStart) increaseOf(c proxy.BuildResponses) proxy.BuildResponses {
 
 func otherFailures(c proxy.BuildResponses) uint64 { return c.Failures - c.Hung - c.Unavailable }
 
-// errorTotals returns the window as the default error limit sees it. A request that hung is no error of the new
-// version, whose first long polls to end are those that were given up. It does count against the old version, which
-// may hang in an outage in which the new one fails at once.
+// errorTotals returns the window as the default error limit sees it. A request that hung says nothing about
+// the new version, whose first long polls to end are those that were given up. It does count against the old version,
+// which may hang in an outage in which the new one fails at once.
 func (w responseWindow) errorTotals(exceptNodes map[string]bool) fsm.ErrorTotals {
 	updated := sumResponses(w.updated, exceptNodes)
 	var unavailable int64
 	for _, c := range w.updated {
 		if !exceptNodes[c.Node] {
+			updated.Requests -= int64(c.Hung)
 			updated.Failures -= int64(c.Hung)
 			unavailable += int64(c.Unavailable)
 		}
