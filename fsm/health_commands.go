@@ -273,6 +273,9 @@ func (t ReportTrial) apply(d *draft) (any, error) {
 		return nil, d.endReadyTrial(sv)
 	default:
 		r.PassedChecksOf, r.Checked = newest.Trial.HealthChangedBy, newest.Spec.Rollout.Check != nil
+		if d.AtLevel() >= SafeDefaultsLevel && r.UnpassedCheck() != "" {
+			r.Code = CauseCheckPending // the change may have fixed it
+		}
 	}
 
 	return nil, nil

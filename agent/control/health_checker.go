@@ -391,6 +391,9 @@ func (w *rowWatch) observation() health.History {
 	return h
 }
 
+// followerLag allows for a row's node, which runs its health command, to learn of a change to that check.
+const followerLag = time.Second
+
 // syncWatches starts watching new generations immediately and drops the watches of old ones.
 func (h *healthChecker) syncWatches(v *fsm.State, now time.Time) {
 	live := make(map[rowKey]bool, len(v.Containers))
@@ -403,12 +406,16 @@ func (h *healthChecker) syncWatches(v *fsm.State, now time.Time) {
 		live[k] = true
 		w := h.watches[k]
 		if w == nil {
-			w = &rowWatch{next: now, history: health.NewHistory(row)}
+			w = &rowWatch{row: row, next: now, history: health.NewHistory(row)}
 			h.watches[k] = w
 		}
 
 		if n, _ := v.Node(row.Node); isDown(n.Status) != w.nodeDown {
 			w.nodeDown, w.next = !w.nodeDown, now // check now whether its containers still respond
+		}
+		if row.PassedChecksOf != w.row.PassedChecksOf && row.UnpassedCheck() != "" {
+			w.history.NoteChangedCheck(h.cfg.Now() + followerLag.Milliseconds())
+			w.next = now.Add(followerLag)
 		}
 		w.row = row
 		w.history.NoteRow(row)

@@ -105,6 +105,7 @@ func TestUpgradeRecordsABrokenCheckAndRestartsNothing(t *testing.T) {
 		// Without the record, a new leader would take the rows for some that have passed before the new limit.
 		deployWithCheck(c, "acts:1", optionalCheck(2*time.Second, 2*time.Minute, 10*time.Minute), failsWith(1))
 		c.waitUntil(time.Minute, "a longer limit is in force", revisionIs(2, fsm.Good))
+		c.waitUntil(10*time.Second, "it is checked again", servingWith(fsm.CauseCheckNeverPassed))
 		stop()
 		_, stop = c.startLeader("a")
 		defer stop()
@@ -139,5 +140,44 @@ func TestUpdateWithoutAWayBackIsNotRestartedForEver(t *testing.T) {
 		if code := mustRow(t, c, 1).UnpassedCheck(); code != fsm.CauseCheckNeverPassed {
 			t.Errorf("unpassed check = %q, want %q", code, fsm.CauseCheckNeverPassed)
 		}
+	})
+}
+
+// The command that applies the fix reads the rows as soon as the revision is good.
+func TestCheckIsNotOverdueOnceItsTimeoutIsFixed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeClusterAt(t, fsm.SafeDefaultsLevel, "a")
+		defer c.startDefaultRunners("a")()
+		_, stop := c.startLeader("a")
+		defer stop()
+
+		needsAMinute := func(row fsm.Container) (ExecResult, error) {
+			timeout := c.View().Services[0].SpecOf(row).Health.Timeout
+			return ExecResult{TimedOut: time.Duration(timeout) < time.Minute}, nil
+		}
+		h := optionalCheck(3*time.Minute, time.Minute, 10*time.Minute)
+		deployWithCheck(c, "acts:1", h, needsAMinute)
+		c.waitUntil(2*time.Minute, "it counts for the rollout", revisionIs(1, fsm.Good))
+		c.waitUntil(time.Minute, "it is recorded", servingWith(fsm.CauseCheckNeverPassed))
+
+		h.Timeout = appspec.Duration(time.Minute)
+		deployWithCheck(c, "acts:1", h, needsAMinute)
+		c.waitUntil(time.Minute, "the new timeout is in force", revisionIs(2, fsm.Good))
+		c.waitUntil(10*time.Second, "the record is cleared", whileNeverOverdue(c, servingWith("")))
+	})
+}
+
+func TestCheckStaysOverdueAfterAnElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeClusterAt(t, fsm.SafeDefaultsLevel, "a")
+		defer c.startDefaultRunners("a")()
+		_, stop := c.startLeader("a")
+		deployWithCheck(c, "acts:1", optionalCheck(2*time.Second, 5*time.Minute, 10*time.Minute), failsWith(1))
+		c.waitUntil(11*time.Minute, "it is recorded", servingWith(fsm.CauseCheckNeverPassed))
+
+		stop()
+		_, stop = c.startLeader("a")
+		defer stop()
+		c.holdsFor(10*time.Second, "it gets no more time", servingWith(fsm.CauseCheckNeverPassed))
 	})
 }

@@ -77,11 +77,10 @@ const (
 
 // NewHistory returns the history of a row that this leader has not checked yet.
 func NewHistory(row fsm.Container) History {
-	h := History{lacksDefaultPath: HasFailedCheck(row)} // the last leader saw no crash in it
-	if row.UnpassedCheck() != "" {
-		h.unpassed.reason = row.Reason
+	return History{
+		lacksDefaultPath: HasFailedCheck(row), // the last leader saw no crash in it
+		unpassed:         recordedUnpassed(row),
 	}
-	return h
 }
 
 // NoteRow sets WasHealthy if the stored row shows it, as after an election.

@@ -126,10 +126,7 @@ func (s subject) isStarting() bool {
 	if s.history.WasHealthy || s.row.Status || s.row.Health() == fsm.RowBackingOff {
 		return false
 	}
-	if s.history.unpassed.isLeftFailed {
-		return true
-	}
-	return s.history.unpassed.isIgnoredLater || s.now < s.restartTime(lookUp(fsm.RowStarting, s.holds))
+	return s.history.unpassed.keepsStarting || s.now < s.restartTime(lookUp(fsm.RowStarting, s.holds))
 }
 
 // isFailureConfirmed reports whether a row has been failing for long enough to act on.

@@ -11,14 +11,27 @@ import (
 type unpassedCommand struct {
 	// reason is the latest failure, while the container counts as healthy all the same.
 	reason string
-	// isIgnoredLater is true while only the container's age keeps the command in force. A restart would reset the age.
-	isIgnoredLater bool
-	// isLeftFailed is true for a worker of a failed update that stays. Nothing else would end its restarts.
-	isLeftFailed bool
+	// keepsStarting is true if the failure must not restart the container, whatever its start timeout.
+	keepsStarting bool
 
 	startedBy    int64 // ms; the container has started no later
 	longestCheck int64 // ms
+	changedAt    int64 // ms; earlier checks may have had other settings
 }
+
+// recordedUnpassed returns what an earlier leader has stored in a row.
+func recordedUnpassed(row fsm.Container) (u unpassedCommand) {
+	if row.UnpassedCheck() != "" {
+		u.reason = row.Reason
+	}
+	if row.UnpassedCheck() == fsm.CauseCheckNeverPassed { // Since may be minutes after the start
+		u.startedBy = max(row.Began, row.Restarts.At)
+	}
+	return u
+}
+
+// NoteChangedCheck keeps an unpassed command pending until a check has begun at the given time (ms) or later.
+func (h *History) NoteChangedCheck(at int64) { h.unpassed.changedAt = at }
 
 // UnpassedReason returns how an optional command fails whose container counts as healthy without it, or "".
 func (h History) UnpassedReason() string { return h.unpassed.reason }
@@ -31,7 +44,8 @@ func (h History) UnpassedCheck(settings appspec.Health) fsm.CauseCode {
 	}
 
 	checking := int64(settings.Failures) * u.longestCheck // Docker's interval begins when a check has ended
-	if h.CheckedAt-u.startedBy < settings.PendingFor().Milliseconds()+checking {
+	hasTimeLeft := h.CheckedAt-u.startedBy < settings.PendingFor().Milliseconds()+checking
+	if hasTimeLeft || h.CheckedAt < u.changedAt {
 		return fsm.CauseCheckPending
 	}
 	return fsm.CauseCheckNeverPassed
@@ -53,9 +67,16 @@ func (h *History) noteUnpassed(c Check, excuse excuse, builds PassedBuilds) {
 	}
 
 	fails := c.Result.Outcome != Succeeded && excuse == noExcuse
-	mayBeIgnored := c.hasOptionalCommand() && !c.commandMayHavePassed(builds)
-	u.isIgnoredLater = fails && mayBeIgnored && c.View.AtLevel() >= fsm.SafeDefaultsLevel
-	u.isLeftFailed = fails && c.hasOptionalCommand() && c.Service.IsWorker() && c.hasFailedForGood()
+	u.keepsStarting = fails && c.hasOptionalCommand() && c.wouldRestartForEver(builds)
+}
+
+// wouldRestartForEver reports whether nothing would end the restarts for a failing optional command. Each restart
+// resets the age at which the command is ignored, and no rollback replaces the worker of a failed update that stays.
+func (c Check) wouldRestartForEver(builds PassedBuilds) bool {
+	if c.View.AtLevel() < fsm.SafeDefaultsLevel {
+		return false
+	}
+	return !c.commandMayHavePassed(builds) || (c.Service.IsWorker() && c.hasFailedForGood())
 }
 
 // hasNoWayBack reports whether the row's update has failed for good, and has left no container that serves.
