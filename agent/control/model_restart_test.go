@@ -156,6 +156,11 @@ func (m *clusterModel) mustPassOwnCheck(sv fsm.Service) bool {
 	return hasTrait(sv.Spec.Image, failsOwnCheck) && mayHavePassedOwnCheck(sv)
 }
 
+// keepsBrokenCheck reports whether a user has rolled back to such a version, which orch does not take back.
+func (m *clusterModel) keepsBrokenCheck(sv fsm.Service) bool {
+	return m.mustPassOwnCheck(sv) && sv.Newest().From != 0 && sv.Newest().Outcome == fsm.Failed
+}
+
 func mayHavePassedOwnCheck(sv fsm.Service) bool {
 	return slices.ContainsFunc(sv.Revisions, func(r fsm.Revision) bool {
 		return r.Spec.Health.IgnoreAfter != 0 && !hasTrait(r.Spec.Image, failsOwnCheck)

@@ -243,7 +243,7 @@ func (m *clusterModel) hasCauseBesideImage(sv fsm.Service) bool {
 	if p.Preview.Sleep.NoRoom != "" || isBadRevision(sv.Newest()) || m.hasRunFailedByFault(sv) || m.hasDrainedNode() {
 		return true
 	}
-	if m.awaitsStoppedMigration(sv) {
+	if m.awaitsStoppedMigration(sv) || m.keepsBrokenCheck(sv) {
 		return true
 	}
 	for name := range sv.Spec.DependsOn {
