@@ -240,8 +240,7 @@ func CountsBuilds(v *State, s Service) bool {
 	if v.AtLevel() < TrafficLevel || !servesRequests {
 		return false
 	}
-	mayRecover := newest.Regression.Since != 0 && v.HasDefaultErrorLimit(s)
-	if mayRecover || WatchesFirstResponse(v, s) {
+	if v.HasRegression(s) || WatchesFirstResponse(v, s) {
 		return true
 	}
 

@@ -116,6 +116,11 @@ func (s *State) HasDefaultErrorLimit(sv Service) bool {
 	return s.AtLevel() >= SafeDefaultsLevel && sv.Spec.Rollout.MaxErrors == "" && sv.isUpdating()
 }
 
+// HasRegression reports whether a service's update has exceeded the default error limit, and has not recovered.
+func (s *State) HasRegression(sv Service) bool {
+	return sv.Newest().Regression.Since != 0 && s.HasDefaultErrorLimit(sv)
+}
+
 // noteErrors records a node's totals for the newest revision of s.
 func (d *draft) noteErrors(s *Service, node string, totals ErrorTotals) {
 	added := totals.addMultiple(s.ReportOf(node).Errors, -1)

@@ -90,6 +90,9 @@ func (rs *requestState) tryClaim(ctx context.Context) bool {
 
 	if rs.source == "" {
 		rs.turn, rs.source = rs.service.turns.Take(ctx, rs.service.turnMode)
+		if rs.service.RotateRounds {
+			rs.turn = rotateRound(rs.turn, uint64(len(rs.service.rowsWithTurns())))
+		}
 		rs.upstream = rs.claimBalanced(ctx)
 	}
 	if rs.upstream == nil {
@@ -101,6 +104,12 @@ func (rs *requestState) tryClaim(ctx context.Context) bool {
 
 	rs.beginAttempt()
 	return true
+}
+
+// rotateRound exchanges a turn for another of the same round, so each of the rows keeps its share.
+func rotateRound(turn, rows uint64) uint64 {
+	round := turn / rows
+	return round*rows + (turn+round)%rows
 }
 
 // excludedRows returns the rows that the request has tried. Before its first attempt, a limited request excludes

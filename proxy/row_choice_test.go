@@ -197,6 +197,33 @@ func TestBadBuildStaysVisible(t *testing.T) {
 	}
 }
 
+// Plain round robin would send every second request, and so all that fail, to the same build.
+func TestRotatedRoundsSpreadARepeatedSequence(t *testing.T) {
+	hasBrokenPath := func(_ int, path string) (time.Duration, int) {
+		if path == "/broken" {
+			return time.Millisecond, http.StatusInternalServerError
+		}
+		return time.Millisecond, http.StatusOK
+	}
+
+	withSite(t, 1, func(t *testing.T, s *virtualSite) {
+		s.service.CountBuilds, s.service.RotateRounds = true, true
+		s.add(1, asynchronous, hasBrokenPath)
+		s.addBuild(2, 1, asynchronous, hasBrokenPath)
+
+		for range 20 {
+			s.get(0, "/")
+			s.get(0, "/broken")
+		}
+
+		for _, b := range s.nodes[0].BuildResponses() {
+			if b.Requests != 20 || b.Failures != 10 {
+				t.Errorf("build %d failed %d of %d requests, want 10 of 20", b.Build, b.Failures, b.Requests)
+			}
+		}
+	})
+}
+
 func TestExactTurnsPassOverNothing(t *testing.T) {
 	withSite(t, 3, func(t *testing.T, s *virtualSite) {
 		s.service.Mode = string(turns.Exact)

@@ -89,6 +89,9 @@ type Service struct {
 	CountBuilds bool `json:"CountBuilds,omitzero"`
 	// WatchFirstResponse, with CountBuilds, also notes whether each build has kept a request waiting, and has responded.
 	WatchFirstResponse bool `json:"WatchFirstResponse,omitzero"`
+	// RotateRounds begins each round of turns with another row. A client that repeats a sequence of requests could
+	// otherwise send all that fail to the same build.
+	RotateRounds bool `json:"RotateRounds,omitzero"`
 
 	// SlowAfter, if set, is the time to the response header beyond which RowResponses.Slow counts a request.
 	SlowAfter time.Duration `json:"SlowAfter,omitzero"`

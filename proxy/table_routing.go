@@ -278,6 +278,7 @@ func sameService(a, b Service) bool {
 		a.Preview == b.Preview,
 		a.CountBuilds == b.CountBuilds,
 		a.WatchFirstResponse == b.WatchFirstResponse,
+		a.RotateRounds == b.RotateRounds,
 		a.SlowAfter == b.SlowAfter,
 		a.FirstStart == b.FirstStart,
 		a.NoKeepAlive == b.NoKeepAlive,

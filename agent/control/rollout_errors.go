@@ -21,11 +21,11 @@ type errorVerdict struct {
 
 // judgeErrors returns the zero verdict for an update that has no serious regression.
 func judgeErrors(v *fsm.State, sv fsm.Service, now int64) errorVerdict {
-	r := sv.Newest().Regression
-	if r.Since == 0 || !v.HasDefaultErrorLimit(sv) {
+	if !v.HasRegression(sv) {
 		return errorVerdict{}
 	}
 
+	r := sv.Newest().Regression
 	limit := regressionLimit
 	if r.IsClear() && r.MayBeWarmUp() { // a few errors must not hold up a quiet service for that long
 		limit = max(limit, time.Duration(sv.Spec.Health.StartTimeout))

@@ -77,6 +77,7 @@ func Table(v *fsm.State, self string, restarts *LocalRestarts) proxy.Table {
 
 		p.CountBuilds = fsm.CountsBuilds(v, s)
 		p.WatchFirstResponse = fsm.WatchesFirstResponse(v, s)
+		p.RotateRounds = v.HasRegression(s)
 		addReadiness(&p, v, s)
 		addPreview(&p, v, s)
 		t.Services = append(t.Services, p)

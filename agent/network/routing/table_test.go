@@ -165,3 +165,15 @@ func TestOnlyTheInitialRolloutIsAFirstStart(t *testing.T) {
 		}
 	}
 }
+
+func TestRoundsRotateOnlyWhileAnUpdateHasARegression(t *testing.T) {
+	for since, want := range map[int64]bool{0: false, 1000: true} {
+		update := fsm.Revision{Number: 2, Build: 2, Outcome: fsm.Rolling, Regression: fsm.Regression{Since: since}}
+		web := fsm.Service{Name: "web", Revisions: []fsm.Revision{update}}
+		v := &fsm.State{Level: fsm.SafeDefaultsLevel, Services: []fsm.Service{web}}
+
+		if got := Table(v, "n1", NewLocalRestarts(func() {})).Services[0].RotateRounds; got != want {
+			t.Errorf("regression since %d: rotates rounds = %t, want %t", since, got, want)
+		}
+	}
+}
