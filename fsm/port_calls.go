@@ -33,3 +33,11 @@ func (sv Service) NeedsCallReport(port int, now int64) bool {
 	}
 	return now-recent[i].At >= calledPortRefresh.Milliseconds()
 }
+
+// HealthyWithin returns how long a new row has to become healthy.
+func (sv Service) HealthyWithin(row Container) time.Duration {
+	if row.Code == CauseAwaitedPort {
+		return sv.Spec.CalledPortWait()
+	}
+	return time.Duration(sv.Spec.Rollout.HealthyWithin)
+}

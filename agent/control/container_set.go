@@ -279,7 +279,7 @@ func (s replicaSet) mayRecover(row fsm.Container, now int64) bool {
 	if row.Proven {
 		return row.Failures < crashLoopRestarts
 	}
-	return now-row.Began < time.Duration(s.service.Spec.Rollout.HealthyWithin).Milliseconds()
+	return now-row.Began < s.service.HealthyWithin(row).Milliseconds()
 }
 
 // standInsLast orders rows by port, followed by stand-ins by age. A stand-in can have a low port

@@ -154,12 +154,8 @@ func (c *Control) checkPort(ctx context.Context, row fsm.Container, port int) er
 	return nil
 }
 
-// awaitedPortFailure returns why a row that has waited too long for a called port fails its update, or "".
-func awaitedPortFailure(sv fsm.Service, row fsm.Container, now int64) string {
-	within := time.Duration(sv.Spec.Rollout.HealthyWithin)
-	if row.Code != fsm.CauseAwaitedPort || now-max(row.Began, sv.Newest().At) < within.Milliseconds() {
-		return ""
-	}
+// awaitedPortFailure returns why a row that has waited too long for a called port fails its update.
+func awaitedPortFailure(row fsm.Container, within time.Duration) string {
 	return fmt.Sprintf("%s/%d on %s after %s: %s; raise rollout.healthy_within, or drop the port with "+
 		"rollout.order: stop-first", row.Service, row.Number, row.Node, appspec.FormatDuration(within), row.Reason)
 }

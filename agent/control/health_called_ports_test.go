@@ -15,7 +15,7 @@ import (
 
 const (
 	calledPort    = 9137
-	slowPortDelay = 25 * time.Second // longer than the default of health.start_timeout
+	slowPortDelay = 2 * time.Minute // longer than the default of rollout.healthy_within
 )
 
 // uncheckedSpec has neither a route nor a health check. Its image says when its containers listen on calledPort.
@@ -115,41 +115,49 @@ func TestCalledPortsDelayNoOtherUpdate(t *testing.T) {
 	}
 }
 
+func (c *callersCluster) servesCallers(v *fsm.State) bool {
+	isClosed := func(row fsm.Container) bool {
+		listens, _, _ := c.listensOnPort(c.t.Context(), row, calledPort)
+		return !listens
+	}
+	return len(v.Rotation("acts")) > 0 && !slices.ContainsFunc(v.Rotation("acts"), isClosed)
+}
+
 func TestSlowServerGetsNoCallsUntilItListens(t *testing.T) {
 	withCallersCluster(t, func(c *callersCluster) {
-		servesCallers := func(v *fsm.State) bool {
-			isClosed := func(row fsm.Container) bool {
-				listens, _, _ := c.listensOnPort(t.Context(), row, calledPort)
-				return !listens
-			}
-			return len(v.Rotation("acts")) > 0 && !slices.ContainsFunc(v.Rotation("acts"), isClosed)
-		}
-
 		c.call(calledPort)
 		c.mustPropose(fsm.PutService{Spec: uncheckedSpec("slow:2")})
-		c.holdsFor(5*time.Second, "callers are served", servesCallers)
+		c.holdsFor(time.Minute, "callers are served", c.servesCallers)
 
 		c.isSilent.Store(true)
-		c.holdsFor(5*time.Second, "callers are served while a node is silent", servesCallers)
+		c.holdsFor(5*time.Second, "callers are served while a node is silent", c.servesCallers)
 		c.isSilent.Store(false)
 
 		c.elect("b")
-		c.holdsFor(time.Minute, "callers are served under a new leader", servesCallers)
+		c.holdsFor(2*slowPortDelay, "callers are served under a new leader", c.servesCallers)
 		c.waitUntil(time.Minute, "rolled out", isRolledOut("slow:2"))
+		if restarts := c.View().Rows("acts")[0].Restarts.Count; restarts > 0 {
+			t.Errorf("restarts = %d, want none", restarts)
+		}
 	})
 }
 
 func TestUpdateThatNeverListensOnACalledPortIsRolledBack(t *testing.T) {
-	withCallersCluster(t, func(c *callersCluster) {
-		c.call(calledPort)
-		c.mustPropose(fsm.PutService{Spec: uncheckedSpec("closed:2")})
-		c.holdsFor(time.Minute, "the old one serves", onlyFirstBuildServes)
+	for healthyWithin, limit := range map[time.Duration]time.Duration{0: 10 * time.Minute, time.Minute: time.Minute} {
+		withCallersCluster(t, func(c *callersCluster) {
+			spec := uncheckedSpec("closed:2")
+			spec.Rollout.HealthyWithin = appspec.Duration(healthyWithin)
+			c.call(calledPort)
+			c.mustPropose(fsm.PutService{Spec: spec.WithDefaults()})
+			c.holdsFor(limit+10*time.Second, "the old one serves", onlyFirstBuildServes)
 
-		r := c.View().Services[0].Revisions[1]
-		if r.Outcome != fsm.Failed || !strings.Contains(r.Reason, "port 9137") || !strings.Contains(r.Reason, "stop-first") {
-			t.Errorf("the update is %s (%s), want it failed with the port and the way out", r.Outcome, r.Reason)
-		}
-	})
+			r := c.View().Services[0].Revisions[1]
+			namesWayOut := strings.Contains(r.Reason, "port 9137") && strings.Contains(r.Reason, "stop-first")
+			if r.Outcome != fsm.Failed || !namesWayOut {
+				t.Errorf("the update is %s (%s), want it failed with the port and the way out", r.Outcome, r.Reason)
+			}
+		})
+	}
 }
 
 func TestWhichCalledPortsAreAwaited(t *testing.T) {

@@ -64,8 +64,8 @@ func (m *clusterModel) setUpdateOption(s *appspec.Spec, option string) {
 	switch option {
 	case warmsUp:
 		s.Health.StartTimeout = appspec.Duration(2 * warmUpTime * time.Millisecond)
-	case opensPortLate:
-		s.Rollout.HealthyWithin = appspec.Duration(3 * latePortTime * time.Millisecond)
+	case lacksPort: // the default would make these histories ten minutes longer
+		s.Rollout.HealthyWithin = appspec.Duration(35 * time.Second)
 	case failsOwnCheck, "optional-check": // ignore_after is longer than the start timeout
 		s.Health.IgnoreAfter = appspec.Duration(30 * time.Second)
 		s.Rollout.HealthyWithin = appspec.Duration(70 * time.Second)

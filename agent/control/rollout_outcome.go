@@ -202,16 +202,17 @@ func rolloutFailure(v *fsm.State, sv fsm.Service, now int64) (reason string, bad
 		return "", false
 	}
 
-	within := time.Duration(sv.Spec.Rollout.HealthyWithin)
 	crashes, last := 0, fsm.Container{}
 	for _, row := range v.Rows(sv.Name) {
 		n, _ := v.Node(row.Node)
+		within := sv.HealthyWithin(row)
+		isLate := now-max(row.Began, newest.At) >= within.Milliseconds()
 		showsNoCrashes := !row.Proven || sv.Spec.LimitsRestarts() // a failed check then causes no restart
 		switch {
 		case row.Build != newest.Build || row.Desired != fsm.Running || n.Status != fsm.NodeAlive:
-		case awaitedPortFailure(sv, row, now) != "":
-			return awaitedPortFailure(sv, row, now), true
-		case !row.Status && showsNoCrashes && now-max(row.Began, newest.At) >= within.Milliseconds():
+		case isLate && row.Code == fsm.CauseAwaitedPort:
+			return awaitedPortFailure(row, within), true
+		case isLate && !row.Status && showsNoCrashes:
 			return withRowReason(v, fmt.Sprintf("%s/%d on %s was not healthy within %s: ",
 				row.Service, row.Number, row.Node, appspec.FormatDuration(within)), row), true
 		case failedCheckReason(sv, row, now) != "":
@@ -344,7 +345,7 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 
 	isNextDeadline := func(left int64) bool { return left > 0 && (p.DueMS == noDueTime || left < p.DueMS) }
 	for _, row := range v.Rows(sv.Name) {
-		left := max(row.Began, newest.At) + time.Duration(sv.Spec.Rollout.HealthyWithin).Milliseconds() - now
+		left := max(row.Began, newest.At) + sv.HealthyWithin(row).Milliseconds() - now
 		if staysOnLoopback(sv, row, now+left) {
 			left = row.Since + loopbackLimit.Milliseconds() - now
 		}

@@ -26,6 +26,23 @@ type Rollout struct {
 	MaxErrors Percent `json:"max_errors,omitempty" yaml:"max_errors,omitempty" level:"15"`
 }
 
+func (s Spec) defaultHealthyWithin() Duration {
+	return max(Duration(30*time.Second), 2*s.Health.StartTimeout)
+}
+
+// minCalledPortWait is as long as a container of a Compose file may take to pass its health check.
+const minCalledPortWait = 10 * time.Minute
+
+// CalledPortWait returns how long a new container may take to listen on a port that has callers. The default of
+// HealthyWithin follows from the health check, which says nothing about such a port.
+func (s Spec) CalledPortWait() time.Duration {
+	within := s.Rollout.HealthyWithin
+	if within != s.defaultHealthyWithin() {
+		return time.Duration(within)
+	}
+	return max(time.Duration(within), minCalledPortWait)
+}
+
 // AllowsAllErrors reports whether no share of failed requests fails an update, as for a maintenance page.
 func (r Rollout) AllowsAllErrors() bool {
 	n, _ := r.MaxErrors.Number()

@@ -220,7 +220,7 @@ func (s Spec) WithDefaults() Spec {
 	setDefault(&s.Resources.CPUs, 1)
 	setDefault(&s.Resources.Pids, 256)
 	setDefault(&s.Rollout.Parallel, 1)
-	setDefault(&s.Rollout.HealthyWithin, max(Duration(30*time.Second), 2*s.Health.StartTimeout))
+	setDefault(&s.Rollout.HealthyWithin, s.defaultHealthyWithin())
 	setDefault(&s.Turn, "leased")
 	setDefault(&s.MaxBody, 16<<20)
 	setDefault(&s.Timeout, Duration(30*time.Second))

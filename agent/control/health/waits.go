@@ -5,6 +5,7 @@ import (
 
 	"orch/agent/lib/backoff"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // wait is the time until a restart: a fixed part, and one that depends on the row.
@@ -99,7 +100,7 @@ func RestartDelay(failures int, jitter float64) time.Duration {
 func StartTimeout(sv fsm.Service, row fsm.Container) time.Duration {
 	own := sv.SpecOf(row).Health.StartTimeout
 	if row.Code == fsm.CauseAwaitedPort { // it has passed its check in time, and a restart would only begin again
-		own = max(own, sv.Spec.Rollout.HealthyWithin)
+		own += appspec.Duration(sv.Spec.CalledPortWait())
 	}
 
 	longest, wasGood := own, false
