@@ -16,8 +16,8 @@ import (
 	"orch/fsm/appspec"
 )
 
-// A health check covers one port at most, and many services have none. So the new container of an update must also
-// listen on each port that has had callers, if a container that serves them listens there.
+// A health check covers one port at most, and many services have none. So the new container of an update or a move
+// must also listen on each port that has had callers, if a container that serves them listens there.
 
 // calledPortsToAwait returns the ports that a row must be compared on before it counts as healthy.
 func calledPortsToAwait(v *fsm.State, sv fsm.Service, row fsm.Container, now int64) (ports []int) {
@@ -25,12 +25,10 @@ func calledPortsToAwait(v *fsm.State, sv fsm.Service, row fsm.Container, now int
 		return nil
 	}
 
-	own := sv.RevisionOf(row)
 	good, ok := sv.LastGood()
-	isUpdate := ok && own.From == 0 && !sv.BuildWasGood(row.Build)
-	s := own.Spec
+	s := sv.SpecOf(row)
 	mayKeepPortsClosed := s.RunOnce || s.Ready != nil || s.HasScope(appspec.ScopeReplica)
-	if !isUpdate || mayKeepPortsClosed || v.ServiceStopsFirst(sv) {
+	if !ok || mayKeepPortsClosed || v.ServiceStopsFirst(sv) || !takesOverCallers(v, sv, row, now) {
 		return nil
 	}
 
@@ -41,6 +39,18 @@ func calledPortsToAwait(v *fsm.State, sv fsm.Service, row fsm.Container, now int
 		}
 	}
 	return ports
+}
+
+// takesOverCallers reports whether a row starts in an update, or in a move that has time left. A move cannot be rolled
+// back, so it goes on without the port in the end.
+func takesOverCallers(v *fsm.State, sv fsm.Service, row fsm.Container, now int64) bool {
+	if !sv.BuildWasGood(row.Build) {
+		return sv.RevisionOf(row).From == 0
+	}
+
+	isRollback := sv.Newest().From != 0 && sv.Newest().Outcome == fsm.Rolling
+	hasStandIn := slices.ContainsFunc(v.Rows(sv.Name), func(other fsm.Container) bool { return other.StandIn })
+	return hasStandIn && !isRollback && now-row.Since < sv.Spec.CalledPortWait().Milliseconds()
 }
 
 // hasChangedPort reports whether an update shows that a port may no longer be meant.

@@ -39,6 +39,8 @@ func (c *callersCluster) listensOnPort(_ context.Context, row fsm.Container, por
 		return false, false, nil
 	case kind == "closed", port != calledPort, container == nil:
 		return false, true, nil
+	case kind == "first": // as if it held a lock
+		return !row.StandIn, true, nil
 	case kind == "slow":
 		return time.Since(container.started) >= slowPortDelay, true, nil
 	}
@@ -158,6 +160,49 @@ func TestUpdateThatNeverListensOnACalledPortIsRolledBack(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestSlowServerMayBeTooBusyForOneCheck(t *testing.T) {
+	withCallersCluster(t, func(c *callersCluster) {
+		spec := uncheckedSpec("slow:2")
+		spec.Health.Type, spec.Health.Path = appspec.HealthHTTP, "/health"
+		c.delayChecks(0)
+		c.call(calledPort)
+		c.mustPropose(fsm.PutService{Spec: spec})
+		c.holdsFor(time.Minute, "callers are served", c.servesCallers)
+
+		c.delayChecks(time.Hour)
+		c.holdsFor(2*time.Duration(spec.Health.Timeout)+defaultInterval, "callers are served", c.servesCallers)
+		c.delayChecks(0)
+		c.waitUntil(2*slowPortDelay, "rolled out", isRolledOut("slow:2"))
+	})
+}
+
+// drain begins to move the container, and returns the condition that it has moved.
+func (c *callersCluster) drain() func(*fsm.State) bool {
+	node := c.View().Rows("acts")[0].Node
+	c.mustPropose(fsm.DrainNode{ID: node, Deadline: c.View().Stamp + time.Hour.Milliseconds()})
+	return func(v *fsm.State) bool { return allPass(1)(v) && v.Rows("acts")[0].Node != node }
+}
+
+func TestDrainWaitsForCalledPorts(t *testing.T) {
+	withCallersCluster(t, func(c *callersCluster) {
+		c.call(calledPort)
+		c.rollOut("slow:2")
+		c.waitUntil(time.Minute, "the stand-in is gone", func(v *fsm.State) bool { return len(v.Rows("acts")) == 1 })
+
+		hasMoved := c.drain()
+		c.holdsFor(2*slowPortDelay+10*time.Second, "callers are served", c.servesCallers)
+		c.waitUntil(10*time.Second, "moved", hasMoved)
+	})
+}
+
+func TestDrainEndsIfOnlyOneContainerEverListens(t *testing.T) {
+	withCallersCluster(t, func(c *callersCluster) {
+		c.rollOut("first:2")
+		c.call(calledPort)
+		c.waitUntil(11*time.Minute, "moved", c.drain())
+	})
 }
 
 func TestWhichCalledPortsAreAwaited(t *testing.T) {

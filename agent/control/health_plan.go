@@ -224,6 +224,11 @@ func (rp *repairPlanner) showStartFailure(row fsm.Container, sv fsm.Service, o h
 	hasLongStart := health.StartTimeout(sv, row) > crashLoopLimit || sv.SpecOf(row).LimitsRestarts()
 	isSlow := hasLongStart && rp.now-row.Since >= slowStartAfter.Milliseconds()
 	isExplained := shown == fsm.CauseSlowStart || shown == fsm.CauseHostRejected || shown == fsm.CauseHTTPSRedirect
+	isBusy := o.Verdict == health.Timeout // as a server is while it starts, so its wait for a port goes on
+	if shown == fsm.CauseAwaitedPort && isBusy {
+		return
+	}
+
 	isOutdated := shown == fsm.CauseLoopback || shown == fsm.CauseAwaitedPort
 	if (isSlow && !isExplained) || isOutdated {
 		rp.takeOutOfRotation(row, fsm.CauseSlowStart, "not healthy yet: "+startFailureReason(row, sv.SpecOf(row), o))
