@@ -74,6 +74,7 @@ func planRollout(v *fsm.State, now int64) []Action {
 		// A rollback that cannot start is taken back, so that the service can still scale and move.
 		isTakenBack := lacksImage && len(oneCopyOf(v, target)) > 0
 		if ok && (newest.From == 0 || isTakenBack) {
+			reason = withKeptProtections(v, sv, target, reason)
 			plan = append(plan, Action{fsm.RollBack{Service: sv.Name, Left: newest.Number, To: target.Number,
 				Failed: true, By: "orchd", Reason: reason}, reason})
 			continue
@@ -84,6 +85,21 @@ func planRollout(v *fsm.State, now int64) []Action {
 	}
 
 	return limitActions(plan)
+}
+
+// withKeptProtections adds to the reason of an automatic rollback what it does not undo, because it has no plan that
+// would say so. A Compose file becomes private without that key, by giving up port 80.
+func withKeptProtections(v *fsm.State, sv fsm.Service, target fsm.Revision, reason string) string {
+	keys := target.Spec.MissingProtections(sv.Spec)
+	if len(keys) == 0 || v.AtLevel() < fsm.SafeDefaultsLevel {
+		return reason
+	}
+
+	kept := "; the rollback keeps " + strings.Join(keys, " and ")
+	if slices.Contains(keys, "private") {
+		kept += ", so the earlier hosts and ports stay closed until an apply opens them"
+	}
+	return v.ShortenReason(reason, len(kept)) + kept
 }
 
 // standInObstacle returns why no stand-in can be placed, which keeps rows from being replaced. It
