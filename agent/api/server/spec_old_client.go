@@ -14,7 +14,7 @@ import (
 // what the later one derives from the same file.
 func checkClientRelease(v *fsm.State, r *http.Request, spec appspec.Spec) error {
 	sv, _ := v.Service(spec.Name)
-	if !sv.Newest().Marks.SafeDefaults || spec.Source.Marks.SafeDefaults || !hasOrchctlHeaders(r) {
+	if !sv.Newest().Marks.SafeDefaults || spec.Source.Marks.SafeDefaults || !looksLikeOrchctl(r) {
 		return nil
 	}
 
@@ -23,8 +23,10 @@ func checkClientRelease(v *fsm.State, r *http.Request, spec appspec.Spec) error 
 		api.ErrBadRequest, spec.Name)
 }
 
-// hasOrchctlHeaders tells orchctl from other programs. That of 1.0.0 sends no version, but unlike nearly every other
-// client it has Go's default user agent, and posts JSON without a content type.
-func hasOrchctlHeaders(r *http.Request) bool {
-	return strings.HasPrefix(r.UserAgent(), "Go-http-client/") && r.Header.Get("Content-Type") == ""
+// looksLikeOrchctl tells an apply of orchctl from other programs. That of 1.0.0 sends no version and uses only the
+// documented API, so this takes both Go's default headers and an option that a plain request lacks.
+func looksLikeOrchctl(r *http.Request) bool {
+	hasDefaultHeaders := strings.HasPrefix(r.UserAgent(), "Go-http-client/") && r.Header.Get("Content-Type") == ""
+	keepsProject := r.URL.Query().Get("keep_project") == "1" // unless it has --adopt
+	return hasDefaultHeaders && (keepsProject || r.Header.Get(api.DeploymentHeader) != "")
 }

@@ -3,6 +3,7 @@ package server
 import (
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"strings"
 	"testing"
 
@@ -11,7 +12,7 @@ import (
 	"orch/fsm/appspec"
 )
 
-var oldOrchctlHeader = http.Header{"User-Agent": {"Go-http-client/1.1"}}
+var goHeader = http.Header{"User-Agent": {"Go-http-client/1.1"}}
 
 // postActs sends a new image for acts, without the parameters of this release's client.
 func postActs(n *fakeNode, path string, header http.Header) *httptest.ResponseRecorder {
@@ -46,18 +47,21 @@ func startLeaderAt(t *testing.T, level int) (*fakeNode, *api.Client) {
 }
 
 func TestClientsThatAreNotRefusedAsOld(t *testing.T) {
-	goProgram := http.Header{"User-Agent": {"Go-http-client/1.1"}, "Content-Type": {"application/json"}}
+	const asApply = "?keep_project=1"
+	typed := http.Header{"User-Agent": {"Go-http-client/1.1"}, "Content-Type": {"application/json"}}
+	curl := http.Header{"User-Agent": {"curl/8.5.0"}}
 	for name, tt := range map[string]struct {
 		level   int
 		applied bool
 		query   string
 		header  http.Header
 	}{
-		"before the upgrade is finished": {fsm.SafeDefaultsLevel - 1, true, "", oldOrchctlHeader},
-		"a service of 1.0.0":             {fsm.SafeDefaultsLevel, false, "", oldOrchctlHeader},
-		"a restore":                      {fsm.SafeDefaultsLevel, true, "?shadowed=1", oldOrchctlHeader},
-		"curl":                           {fsm.SafeDefaultsLevel, true, "", http.Header{"User-Agent": {"curl/8.5.0"}}},
-		"a Go program":                   {fsm.SafeDefaultsLevel, true, "", goProgram},
+		"before the upgrade is finished": {fsm.SafeDefaultsLevel - 1, true, asApply, goHeader},
+		"a service of 1.0.0":             {fsm.SafeDefaultsLevel, false, asApply, goHeader},
+		"a restore":                      {fsm.SafeDefaultsLevel, true, "?shadowed=1", goHeader},
+		"curl":                           {fsm.SafeDefaultsLevel, true, asApply, curl},
+		"a Go program":                   {fsm.SafeDefaultsLevel, true, "", goHeader},
+		"a Go program with a type":       {fsm.SafeDefaultsLevel, true, asApply, typed},
 	} {
 		n, c := startLeaderAt(t, tt.level)
 		if tt.applied {
@@ -77,8 +81,12 @@ func TestOldOrchctlIsRefusedFromItsPlanOn(t *testing.T) {
 		t.Errorf("stores_marks = %t and then %t, want it only the first time", first, second)
 	}
 
-	for _, path := range []string{"/v1/plan?keep_project=1", "/v1/services"} {
-		w := postActs(n, path, oldOrchctlHeader)
+	adopts := goHeader.Clone()
+	adopts.Set(api.DeploymentHeader, url.QueryEscape(`{"id":"d1","command":"apply"}`))
+	for path, header := range map[string]http.Header{
+		"/v1/plan?keep_project=1": goHeader, "/v1/services?keep_project=1": goHeader, "/v1/services": adopts,
+	} {
+		w := postActs(n, path, header)
 		if w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), "install orchctl 2.0.0") {
 			t.Errorf("%s: response = %d %s, want a refusal that names the version", path, w.Code, w.Body)
 		}
