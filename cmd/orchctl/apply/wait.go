@@ -91,7 +91,7 @@ const maxLiveAddresses = 3
 func (a *applier) printLive(watches []*await.Rollout) {
 	watches = slices.DeleteFunc(slices.Clone(watches), func(w *await.Rollout) bool {
 		endsTakeOver := a.takeOver && w.Earlier // the interrupted command did not print it
-		return !w.Finished() && !endsTakeOver
+		return w.InDoubt() || (!w.Finished() && !endsTakeOver)
 	})
 	if len(watches) == 0 || a.Output == "json" || a.target().isDisposable() { // a preview prints its own URL
 		return

@@ -133,7 +133,7 @@ func TestWaitComparesVersionsThatNeverServedTogether(t *testing.T) {
 
 				applied := time.UnixMilli(newest.At)
 				response, ok := map[string]any{
-					"/v1/stats/history": statsAround(applied, c.seconds),
+					"/v1/stats/history": statsAround(applied, c.seconds+quietMinute),
 					"/v1/ps":            []api.Row{{Service: "acts", Started: applied.Add(4 * time.Second)}},
 				}[r.URL.Path]
 				return ok && json.NewEncoder(w).Encode(response) == nil
@@ -146,6 +146,8 @@ func TestWaitComparesVersionsThatNeverServedTogether(t *testing.T) {
 		})
 	}
 }
+
+var quietMinute = strings.Repeat(".", 60)
 
 // statsAround returns a point for each character: | is the apply, o has two successes, x two failures, - two failures
 // without a healthy container, and a dot has no figures.

@@ -69,7 +69,7 @@ func TestCommandFailsIfOnlyTheNewVersionFailsItsRequests(t *testing.T) {
 		"an outage of both":  {"xx|--xxxxxxxxxxx", "", ""},
 		"a recent outage":    {strings.Repeat("o", 40) + "xxxxxx|--xxxxxxxxxxx", "", ""},
 		"both fail often":    {"xoxoo|--xxxxxxxoooo", "", ""},
-		"a quiet site":       {"oo|--xxxxxxxxxx", "", ""},
+		"a quiet site":       {"oo|--xxxxxxxxxx" + quietMinute, "", ""},
 		"it has recovered":   {twentyFailures + "oooooo", "", ""},
 		"a maintenance page": {twentyFailures, "rollout: {max_errors: 100%}", ""},
 		"it fails":           {twentyFailures, "", counts},
@@ -141,6 +141,33 @@ func TestCommandWaitsForAServerThatIsStarting(t *testing.T) {
 
 			if _, err := clitest.Run(t, "apply", "-f", "two.yaml", "--yes", "--wait", "10m"); (err != nil) != c.fails {
 				t.Errorf("error = %v, want one: %t", err, c.fails)
+			}
+		})
+	}
+}
+
+func TestCommandCollectsRequestsWhileAQuietSiteFailsThem(t *testing.T) {
+	const fewFailures = "oo|--xxx"
+	for name, c := range map[string]struct {
+		first, later string
+		fails, live  bool
+	}{
+		"they go on failing": {first: fewFailures, later: twentyFailures, fails: true},
+		"it recovers":        {first: fewFailures, later: fewFailures + "ooo", live: true},
+		"no more arrive":     {first: fewFailures + quietMinute, later: fewFailures + quietMinute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var reads atomic.Int32
+			finishWithRequests(t, clitest.ServeActs(t), http.StatusInternalServerError, func() string {
+				if reads.Add(1) <= 2 { // one for each version
+					return c.first
+				}
+				return c.later
+			})
+
+			out, err := clitest.Run(t, "apply", "-f", "two.yaml", "--yes", "--wait", "10m")
+			if (err != nil) != c.fails || strings.Contains(out, "is live") != c.live {
+				t.Errorf("error = %v, want one: %t; want a live service: %t, in\n%s", err, c.fails, c.live, out)
 			}
 		})
 	}

@@ -20,14 +20,16 @@ const (
 	minJudgedRequests = 20
 	// minFailuresToWarn keeps a stray error of a quiet service from causing a warning.
 	minFailuresToWarn = 3
+	// collectLimit is how long a version that fails its few requests is watched for more.
+	collectLimit = time.Minute
 	// statsRange is the longest history that has a point for every second.
 	statsRange = 5 * time.Minute
 	// oldVersionWindow is how long before an update the requests count as the old version's.
 	oldVersionWindow = time.Minute
 	// minWarmUp is how long any version may respond with 502 or 503, as during its rollout.
 	minWarmUp = time.Minute
-	// warmUpInterval is the time between two looks at a version that may be warming up.
-	warmUpInterval = time.Second
+	// readInterval is the time between two looks at a version that fails.
+	readInterval = time.Second
 )
 
 // ErrFailsRequests is wrapped in the error of a wait whose rollouts have all finished. It is no reason for a
@@ -116,16 +118,21 @@ func (r *requestCheck) run(ctx context.Context, deadline time.Time) error {
 	if wasFailing || spec.Rollout.AllowsAllErrors() {
 		return nil
 	}
-	if r.updated.Requests < minJudgedRequests || !r.exceeds(spec.Rollout.MaxErrors) {
-		r.warn(ctx, describeCounts(r.updated, r.old))
-		return nil
-	}
 
-	recovered := r.recovers(ctx, spec, deadline)
+	if err := r.collectRequests(ctx, deadline); err != nil {
+		return err
+	}
+	isClear := r.updated.Requests >= minJudgedRequests && r.exceeds(spec.Rollout.MaxErrors)
+	recovered := !r.isFailing() || (isClear && r.recovers(ctx, spec, deadline))
 	if newest := r.readNewestRevision(ctx); newest > r.revision.Revision { // the requests may be that one's
 		return fmt.Errorf("service %s: %w", r.rollout.Service, replacedError(r.revision.Revision, newest))
 	}
 	if recovered {
+		return nil
+	}
+	if !isClear {
+		r.warn(ctx, describeCounts(r.updated, r.old))
+		r.rollout.inDoubt = true
 		return nil
 	}
 
@@ -158,13 +165,30 @@ func describeCounts(updated, old api.VersionResponses) string {
 	return text
 }
 
+// collectRequests waits until a version that fails its few requests has had enough of them for a verdict.
+func (r *requestCheck) collectRequests(ctx context.Context, deadline time.Time) error {
+	end := time.Now().Add(min(collectLimit-r.age, time.Until(deadline)))
+	progress := NewProgress(r.session)
+	for r.updated.Requests < minJudgedRequests && r.isFailing() && time.Now().Before(end) {
+		progress.Show(fmt.Sprintf("the new version of %s fails most of its few requests; collecting more (%s left)",
+			r.rollout.Service, formatElapsed(time.Until(end))))
+		if err := Sleep(ctx, readInterval); err != nil {
+			return err
+		}
+
+		r.readNewVersion(ctx)
+	}
+	return nil
+}
+
 // recovers waits while the version responds as a server does that is starting, and reports whether it got better.
 func (r *requestCheck) recovers(ctx context.Context, spec appspec.Spec, deadline time.Time) bool {
 	limit := max(minWarmUp, time.Duration(spec.Health.StartTimeout))
 	progress := NewProgress(r.session)
 
 	var unavailable, other uint64
-	for r.age < limit && time.Now().Before(deadline) {
+	end := time.Now().Add(min(limit-r.age, time.Until(deadline))) // age stands still if the statistics cannot be read
+	for r.age < limit && time.Now().Before(end) {
 		if unavailable == 0 { // the nodes write their records only every few seconds
 			var err error
 			unavailable, other, err = r.readStatuses(ctx)
@@ -175,7 +199,7 @@ func (r *requestCheck) recovers(ctx context.Context, spec appspec.Spec, deadline
 
 		progress.Show(fmt.Sprintf("the new version of %s fails most of its requests, but may still be starting (%s left)",
 			r.rollout.Service, formatElapsed(limit-r.age)))
-		if Sleep(ctx, warmUpInterval) != nil {
+		if Sleep(ctx, readInterval) != nil {
 			return false
 		}
 

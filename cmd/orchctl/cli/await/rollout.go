@@ -39,6 +39,7 @@ type Rollout struct {
 	history  []api.RevisionInfo // newest first; nil if the service is gone
 	rolling  bool               // it was seen in progress
 	finished bool
+	inDoubt  bool // it fails most of its requests, but they are too few for a verdict
 	state    progressState
 	cause    failureCause
 	crashes  crashWatch
@@ -51,6 +52,9 @@ type Rollout struct {
 
 // Finished reports whether Revisions has said that the rollout finished.
 func (w *Rollout) Finished() bool { return w.finished }
+
+// InDoubt reports whether Requests has warned that the version fails.
+func (w *Rollout) InDoubt() bool { return w.inDoubt }
 
 // Revisions is RolledOut, followed by Requests.
 func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches []*Rollout, limit time.Duration) error {
@@ -247,7 +251,7 @@ func (w *Rollout) reportOutcome(session *cli.Session, r api.RevisionInfo) error 
 	case r.Outcome == fsm.Replaced:
 		return replacedError(r.Revision, w.history[0].Revision)
 	case r.Outcome != fsm.Good:
-		advice := "the rollout of %s has not succeeded; run 'orchctl history %[1]s' to see the current revision"
+		advice := "the rollout of %s has not succeeded; see 'orchctl logs %[1]s' and 'orchctl history %[1]s'"
 		if next := w.history[0]; next.Revision == r.Revision+1 && next.From != 0 {
 			advice = fmt.Sprintf("the update of %%s has failed, and it is rolled back to revision %d; "+
 				"see 'orchctl history %%[1]s'", next.From)
