@@ -124,7 +124,7 @@ func TestVariablesSurviveRollbacks(t *testing.T) {
 	for name, rollBack := range map[string]func(c *shopCluster){
 		"service": func(c *shopCluster) {
 			for _, name := range []string{"db", "web"} {
-				to, _ := c.service(name).RollbackTarget()
+				to, _ := c.RollbackTarget(c.service(name))
 				c.do(RollBack{Service: name, Left: c.service(name).Newest().Number, To: to.Number})
 			}
 		},
@@ -174,7 +174,7 @@ func TestVariablesAloneAreNothingToRollBack(t *testing.T) {
 	if to, err := c.DefaultRollback("shop"); err == nil {
 		t.Errorf("the project would return to deployment %d", to.Number)
 	}
-	if to, ok := c.service("web").RollbackTarget(); ok {
+	if to, ok := c.RollbackTarget(c.service("web")); ok {
 		t.Errorf("web would return to revision %d", to.Number)
 	}
 	c.wantNoChange(c.rollBackTo(1))

@@ -262,7 +262,7 @@ func TestRollbackWithoutDataDoesNotReturnToCodeWhoseDataWereSetAside(t *testing.
 	if d, err := c.DefaultRollback("shop"); err == nil {
 		t.Errorf("the project would return to deployment %d, want none", d.Number)
 	}
-	if r, ok := c.service("web").RollbackTarget(); ok {
+	if r, ok := c.RollbackTarget(c.service("web")); ok {
 		t.Errorf("web would return to revision %d, want none", r.Number)
 	}
 	c.do(c.withDataTo(2))
@@ -279,7 +279,7 @@ func TestRollbackWithDataAlsoHidesTheRevisionsOfAServiceThatItLeaves(t *testing.
 	c.rollOut()
 	c.do(c.withDataTo(1))
 	c.settle()
-	if r, ok := c.service("web").RollbackTarget(); ok {
+	if r, ok := c.RollbackTarget(c.service("web")); ok {
 		t.Errorf("web would return to revision %d, want none", r.Number)
 	}
 }

@@ -60,7 +60,7 @@ func TestRollbackLooksPastAChangeOfProtections(t *testing.T) {
 	if d, err := c.DefaultRollback("shop"); err != nil || d.Number != 1 {
 		t.Errorf("default deployment = %d, %v, want 1", d.Number, err)
 	}
-	if r, _ := c.service("site").RollbackTarget(); r.Number != 1 || r.Spec.BasicAuth != nil {
+	if r, _ := c.RollbackTarget(c.service("site")); r.Number != 1 || r.Spec.BasicAuth != nil {
 		t.Errorf("default revision = %+v, want number 1 as it is stored", r)
 	}
 
@@ -69,12 +69,22 @@ func TestRollbackLooksPastAChangeOfProtections(t *testing.T) {
 	c.wantNoChange(c.rollBackTo(1))
 }
 
+func TestRollbackOfAnOlderClusterUndoesAChangeOfProtections(t *testing.T) {
+	c := shopWithSite(t, SafeDefaultsLevel-1)
+	c.deploy(DeploymentRequest{}, shopSite(2, nil))
+	c.deploy(DeploymentRequest{}, shopSite(2, sitePassword))
+
+	if r, _ := c.RollbackTarget(c.service("site")); r.Number != 2 {
+		t.Errorf("default revision = %d, want 2", r.Number)
+	}
+}
+
 func TestRollbackReturnsARemovedPassword(t *testing.T) {
 	c := shopWithSite(t, SafeDefaultsLevel)
 	c.deploy(DeploymentRequest{}, shopSite(1, sitePassword))
 	c.deploy(DeploymentRequest{}, shopSite(1, nil))
 
-	if r, _ := c.service("site").RollbackTarget(); r.Number != 2 {
+	if r, _ := c.RollbackTarget(c.service("site")); r.Number != 2 {
 		t.Errorf("default revision = %d, want 2", r.Number)
 	}
 	c.do(c.rollBackTo(2))

@@ -98,10 +98,12 @@ func (sv Service) BuildWasGood(build uint64) bool {
 
 // RollbackTarget returns the default target of a manual rollback: the latest good revision that
 // differs from the current one by more than its protections, since the last rollback with data.
-func (sv Service) RollbackTarget() (Revision, bool) {
+func (s *State) RollbackTarget(sv Service) (Revision, bool) {
 	for i := len(sv.Revisions) - 2; i >= 0 && !sv.Revisions[i+1].DataRestored; i-- {
 		r := sv.Revisions[i]
-		r.Spec = r.Spec.WithProtectionsOf(sv.Spec)
+		if s.AtLevel() >= SafeDefaultsLevel {
+			r.Spec = r.Spec.WithProtectionsOf(sv.Spec)
+		}
 		differs := r.Build != sv.Newest().Build || !appspec.SameSpec(r.Spec, sv.Spec)
 		if r.Outcome == Good && differs && !differsOnlyInEnvSet(r, sv.Newest()) {
 			return sv.Revisions[i], true

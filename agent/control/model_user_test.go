@@ -162,7 +162,7 @@ func (m *clusterModel) apply(args []string) {
 }
 
 func (m *clusterModel) rollBack(sv fsm.Service, args []string) {
-	to, _ := sv.RollbackTarget()
+	to, _ := m.s.RollbackTarget(sv)
 	if slices.Contains(args, "previous") { // whether or not it was good
 		to.Number = sv.Newest().Number - 1
 	}

@@ -49,7 +49,7 @@ func (r *RolledBack) warnOfRestoredData(sv fsm.Service) {
 
 func describeRollback(v *fsm.State, sv fsm.Service, to uint64, parse AllowParser) (RolledBack, error) {
 	if to == 0 {
-		target, ok := sv.RollbackTarget()
+		target, ok := v.RollbackTarget(sv)
 		if !ok {
 			since := ""
 			if slices.ContainsFunc(sv.Revisions, func(r fsm.Revision) bool { return r.DataRestored }) {

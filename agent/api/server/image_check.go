@@ -116,7 +116,7 @@ func (s *Server) refreshProjectImages(r *http.Request, req api.ProjectRollbackRe
 
 // checkRollbackImage refuses the rollback of a service to a revision whose image is lost; 0 selects the default.
 func (s *Server) checkRollbackImage(ctx context.Context, sv fsm.Service, to uint64) error {
-	if target, ok := sv.RollbackTarget(); ok && to == 0 {
+	if target, ok := s.view().RollbackTarget(sv); ok && to == 0 {
 		to = target.Number
 	}
 	i := slices.IndexFunc(sv.Revisions, func(r fsm.Revision) bool { return r.Number == to })
