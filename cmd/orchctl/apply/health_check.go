@@ -30,7 +30,7 @@ func (a *applier) checkHealthPaths(specs []appspec.Spec) error {
 		"add 'type: http' under health, or remove the path", s.NameInFile(), s.Protocol, s.HealthType())
 }
 
-// rolledOut is what the wait step leaves for waitForHealthChecks.
+// rolledOut is what the wait step leaves for waitForRequests and waitForHealthChecks.
 type rolledOut struct {
 	began   time.Time
 	watches []*await.Rollout

@@ -1,12 +1,10 @@
 package apply
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 
 	"orch/cmd/orchctl/apply/docker"
-	"orch/cmd/orchctl/cli/await"
 	"orch/cmd/orchctl/cli/selection"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm/appspec"
@@ -112,10 +110,14 @@ func (a *applier) deployConfirmed(c change, applied func()) error {
 	if err == nil && a.waits() {
 		err = a.explainFailedMigration(c.plans, a.wait(c.specs, c.plans))
 	}
-	isRolledOut := err == nil || errors.Is(err, await.ErrFailsRequests)
-	if isRolledOut && a.atomic {
-		return errors.Join(a.clearDeadline(c), err)
+	if err != nil {
+		return a.handleFailure(c.specs, c.plans, err)
 	}
 
-	return a.handleFailure(c.specs, c.plans, err)
+	if a.atomic {
+		if err := a.clearDeadline(c); err != nil {
+			return err
+		}
+	}
+	return a.waitForRequests()
 }

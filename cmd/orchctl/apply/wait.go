@@ -21,33 +21,41 @@ func (a *applier) waits() bool { return a.waitLimit != 0 && !a.dry }
 // wait waits until the services are rolled out and can be reached at their published ports.
 func (a *applier) wait(specs []appspec.Spec, plans []Result) error {
 	a.locks.waiting.Store(true)
-	// The lock keeps a preview awake, and a take-over is not finished with its rollouts.
-	keepsLock := a.target().isDisposable() || a.takeOver
 	// --atomic may still roll back, and another apply would stop a migration halfway.
 	needsLock := a.atomic || slices.ContainsFunc(plans, func(p Result) bool { return p.Applied && p.Migrates })
-	if !keepsLock && !needsLock {
+	if !a.keepsLock() && !needsLock {
 		a.locks.giveUp(a.ctx)
 	}
 
 	began := time.Now()
-	deadline := began.Add(a.waitLimit)
 	watches, err := a.waitForRollouts(plans)
 	a.rolledOut = rolledOut{began: began, watches: watches}
-	if err == nil {
-		err = a.waitForPublishedPorts(specs, deadline)
-	}
 	if err != nil {
 		return err
 	}
 
-	if !keepsLock {
+	return a.waitForPublishedPorts(specs, began.Add(a.waitLimit))
+}
+
+// keepsLock reports whether the command holds its lock to the end. The lock keeps a preview awake, and a take-over is
+// not finished with its rollouts.
+func (a *applier) keepsLock() bool { return a.target().isDisposable() || a.takeOver }
+
+// waitForRequests fails if a version that is rolled out fails its requests, and otherwise says where it is live.
+func (a *applier) waitForRequests() error {
+	if !a.waits() {
+		return nil
+	}
+	if !a.keepsLock() {
 		a.locks.giveUp(a.ctx)
 	}
-	if err := await.Requests(a.ctx, a.Session, a.client, watches, deadline); err != nil {
+
+	r := a.rolledOut
+	if err := await.Requests(a.ctx, a.Session, a.client, r.watches, r.began.Add(a.waitLimit)); err != nil {
 		return err
 	}
 
-	a.printLive(watches)
+	a.printLive(r.watches)
 	return nil
 }
 

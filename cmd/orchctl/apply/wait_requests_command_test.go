@@ -34,6 +34,9 @@ func finishWithRequests(t *testing.T, l *clitest.FakeLeader, status int, seconds
 		case "/v1/services/acts/revisions":
 			response = historyAt(t, r, applied)
 		case "/v1/stats/history":
+			if r.URL.Query().Has("until") {
+				t.Errorf("%s has points of whole minutes, which mix both versions", r.URL)
+			}
 			response = statsAround(applied, seconds())
 		case "/v1/ps":
 			response = []api.Row{{Service: "acts", Started: applied.Add(time.Second)}}

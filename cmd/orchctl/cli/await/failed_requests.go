@@ -32,12 +32,9 @@ const (
 	readInterval = time.Second
 )
 
-// ErrFailsRequests is wrapped in the error of a wait whose rollouts have all finished. It is no reason for a
-// rollback, because an outage that began during the update looks the same.
-var ErrFailsRequests = errors.New("fails its requests")
-
 // Requests fails if a version that was rolled out fails its requests, and the one before did not. It covers what
-// the cluster cannot judge: versions that did not serve together, or only briefly.
+// the cluster cannot judge: versions that did not serve together, or only briefly. Its error is no reason for a
+// rollback, because an outage that began during the update looks the same.
 func Requests(ctx context.Context, session *cli.Session, c *api.Client, watches []*Rollout,
 	deadline time.Time) error {
 	var failures []error
@@ -140,7 +137,7 @@ func (r *requestCheck) run(ctx context.Context, deadline time.Time) error {
 	if command := r.rollbackCommand(ctx); command != "" {
 		advice = fmt.Sprintf("; if the update is at fault, run '%s'", command)
 	}
-	err := fmt.Errorf("service %s %w, and stays at revision %d%s", r.rollout.Service, ErrFailsRequests,
+	err := fmt.Errorf("service %s fails its requests, and stays at revision %d%s", r.rollout.Service,
 		r.revision.Revision, advice)
 	return countedError{err, describeCounts(r.updated, r.old)}
 }
@@ -261,12 +258,17 @@ func (r *requestCheck) readNewVersion(ctx context.Context) {
 
 // readOldVersion counts the requests before the update was applied, and those that the cluster has compared.
 func (r *requestCheck) readOldVersion(ctx context.Context) {
-	applied := r.revision.At
 	r.old = r.revision.Responses.Unresolved().Old
 
-	points := r.readStats(ctx, api.StatsHistoryQuery{Range: oldVersionWindow, Until: applied})
+	end := r.revision.At
+	points := r.readStats(ctx, api.StatsHistoryQuery{Range: statsRange})
+	if len(points) == 0 || !points[0].At.Before(end) {
+		end = end.Truncate(time.Minute) // older points are whole minutes, and that of the update has both versions
+		points = r.readStats(ctx, api.StatsHistoryQuery{Range: oldVersionWindow, Until: end})
+	}
+
 	for i, p := range slices.Backward(points) {
-		if !p.At.Before(applied) {
+		if !p.At.Before(end) || end.Sub(p.At) > oldVersionWindow {
 			continue
 		}
 
