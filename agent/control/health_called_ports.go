@@ -19,6 +19,9 @@ import (
 // A health check covers one port at most, and many services have none. So the new container of an update or a move
 // must also listen on each port that has had callers, if a container that serves them listens there.
 
+// maxPortWaitInMove lets both a stand-in and the moved container wait within the default deadline of a drain.
+const maxPortWaitInMove = 4 * time.Minute
+
 // calledPortsToAwait returns the ports that a row must be compared on before it counts as healthy.
 func calledPortsToAwait(v *fsm.State, sv fsm.Service, row fsm.Container, now int64) (ports []int) {
 	if len(sv.CalledPorts) == 0 || row.Status || row.WasHealthy {
@@ -50,7 +53,8 @@ func takesOverCallers(v *fsm.State, sv fsm.Service, row fsm.Container, now int64
 
 	isRollback := sv.Newest().From != 0 && sv.Newest().Outcome == fsm.Rolling
 	hasStandIn := slices.ContainsFunc(v.Rows(sv.Name), func(other fsm.Container) bool { return other.StandIn })
-	return hasStandIn && !isRollback && now-row.Since < sv.Spec.CalledPortWait().Milliseconds()
+	limit := min(sv.Spec.CalledPortWait(), maxPortWaitInMove)
+	return hasStandIn && !isRollback && now-row.Since < limit.Milliseconds()
 }
 
 // hasChangedPort reports whether an update shows that a port may no longer be meant.

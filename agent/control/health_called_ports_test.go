@@ -178,6 +178,19 @@ func TestSlowServerMayBeTooBusyForOneCheck(t *testing.T) {
 	})
 }
 
+func TestRolloutCheckHasItsTimeAfterACalledPort(t *testing.T) {
+	spec := uncheckedSpec("slow:2")
+	spec.Rollout.Check = &appspec.Probe{Path: "/ready"}
+	sv := fsm.Service{Spec: spec, Revisions: []fsm.Revision{{Number: 2, Build: 2, Spec: spec}},
+		CalledPorts: []fsm.CalledPort{{Port: calledPort}}}
+	row := fsm.Container{Build: 2, Desired: fsm.Running, Status: true, Since: slowPortDelay.Milliseconds()}
+
+	want := (slowPortDelay + time.Duration(spec.Rollout.HealthyWithin)).Milliseconds()
+	if got, waits := checkDeadline(sv, row); got != want || !waits {
+		t.Errorf("deadline = %d, %t, want %d", got, waits, want)
+	}
+}
+
 // drain begins to move the container, and returns the condition that it has moved.
 func (c *callersCluster) drain() func(*fsm.State) bool {
 	node := c.View().Rows("acts")[0].Node
@@ -201,7 +214,7 @@ func TestDrainEndsIfOnlyOneContainerEverListens(t *testing.T) {
 	withCallersCluster(t, func(c *callersCluster) {
 		c.rollOut("first:2")
 		c.call(calledPort)
-		c.waitUntil(11*time.Minute, "moved", c.drain())
+		c.waitUntil(5*time.Minute, "moved", c.drain())
 	})
 }
 

@@ -414,7 +414,12 @@ func checkDeadline(sv fsm.Service, row fsm.Container) (deadline int64, waits boo
 	if row.Build != newest.Build || row.Desired != fsm.Running || !row.Status || sv.PassesRolloutCheck(row) {
 		return 0, false
 	}
-	return max(row.Began, row.CheckedUntil, newest.At) + time.Duration(sv.Spec.Rollout.HealthyWithin).Milliseconds(), true
+
+	from := max(row.Began, row.CheckedUntil, newest.At)
+	if len(sv.CalledPorts) > 0 { // the check begins only once the row listens on them
+		from = max(from, min(row.Since, row.Began+sv.Spec.CalledPortWait().Milliseconds()))
+	}
+	return from + time.Duration(sv.Spec.Rollout.HealthyWithin).Milliseconds(), true
 }
 
 // countUnchecked counts the updated rows whose rollout.check holds up the update of the next. A
