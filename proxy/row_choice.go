@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"math/bits"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -90,7 +91,7 @@ func (rs *requestState) tryClaim(ctx context.Context) bool {
 
 	if rs.source == "" {
 		rs.turn, rs.source = rs.service.turns.Take(ctx, rs.service.turnMode)
-		if rs.service.RotateRounds {
+		if rs.service.RotateRounds && rs.service.turnMode != turns.ExactMode {
 			rs.turn = rotateRound(rs.turn, uint64(len(rs.service.rowsWithTurns())))
 		}
 		rs.upstream = rs.claimBalanced(ctx)
@@ -108,8 +109,11 @@ func (rs *requestState) tryClaim(ctx context.Context) bool {
 
 // rotateRound exchanges a turn for another of the same round, so each of the rows keeps its share.
 func rotateRound(turn, rows uint64) uint64 {
+	const goldenRatio = 0x9e3779b97f4a7c15 // its multiples spread evenly, and have no short period
+
 	round := turn / rows
-	return round*rows + (turn+round)%rows
+	offset, _ := bits.Mul64(round*goldenRatio, rows)
+	return round*rows + (turn+offset)%rows
 }
 
 // excludedRows returns the rows that the request has tried. Before its first attempt, a limited request excludes

@@ -206,22 +206,27 @@ func TestRotatedRoundsSpreadARepeatedSequence(t *testing.T) {
 		return time.Millisecond, http.StatusOK
 	}
 
-	withSite(t, 1, func(t *testing.T, s *virtualSite) {
-		s.service.CountBuilds, s.service.RotateRounds = true, true
-		s.add(1, asynchronous, hasBrokenPath)
-		s.addBuild(2, 1, asynchronous, hasBrokenPath)
+	for _, length := range []int64{2, 4, 6, 8} {
+		withSite(t, 1, func(t *testing.T, s *virtualSite) {
+			s.service.CountBuilds, s.service.RotateRounds = true, true
+			s.add(1, asynchronous, hasBrokenPath)
+			s.addBuild(2, 1, asynchronous, hasBrokenPath)
 
-		for range 20 {
-			s.get(0, "/")
-			s.get(0, "/broken")
-		}
-
-		for _, b := range s.nodes[0].BuildResponses() {
-			if b.Requests != 20 || b.Failures != 10 {
-				t.Errorf("build %d failed %d of %d requests, want 10 of 20", b.Build, b.Failures, b.Requests)
+			for range 20 {
+				for range length - 1 {
+					s.get(0, "/")
+				}
+				s.get(0, "/broken")
 			}
-		}
-	})
+
+			for _, b := range s.nodes[0].BuildResponses() {
+				if int64(b.Requests) != 10*length || b.Failures < 8 {
+					t.Errorf("sequence of %d: build %d failed %d of %d requests, want about 10 of %d",
+						length, b.Build, b.Failures, b.Requests, 10*length)
+				}
+			}
+		})
+	}
 }
 
 func TestExactTurnsPassOverNothing(t *testing.T) {

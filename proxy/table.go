@@ -89,7 +89,7 @@ type Service struct {
 	CountBuilds bool `json:"CountBuilds,omitzero"`
 	// WatchFirstResponse, with CountBuilds, also notes whether each build has kept a request waiting, and has responded.
 	WatchFirstResponse bool `json:"WatchFirstResponse,omitzero"`
-	// RotateRounds begins each round of turns with another row. A client that repeats a sequence of requests could
+	// RotateRounds varies the row that begins a round of turns. A client that repeats a sequence of requests could
 	// otherwise send all that fail to the same build.
 	RotateRounds bool `json:"RotateRounds,omitzero"`
 
