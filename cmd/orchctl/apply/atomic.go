@@ -54,7 +54,7 @@ func (a *applier) handleFailure(specs []appspec.Spec, plans []Result, err error)
 	return await.WithDataAdvice(a.ctx, a.Session, a.client, err, projectsOf(specs)...)
 }
 
-// explainMixedVersions adds to a failure which services keep their new version.
+// explainMixedVersions adds to a failure which services are not rolled back with it.
 func (a *applier) explainMixedVersions(specs []appspec.Spec, failure error) error {
 	updated := await.UpdatedBesideFailure(a.rolledOut.watches)
 	if len(updated) == 0 || a.target().isDisposable() {
@@ -65,7 +65,7 @@ func (a *applier) explainMixedVersions(specs []appspec.Spec, failure error) erro
 	if projects := projectsOf(specs); len(projects) == 1 {
 		advice = fmt.Sprintf("'orchctl rollback -p %s' returns the whole project", projects[0])
 	}
-	return fmt.Errorf("%w\nthe apply has failed, but the new version stays in %s; %s", failure,
+	return fmt.Errorf("%w\nthe apply has failed, but that has not rolled back %s; %s", failure,
 		strings.Join(updated, ", "), advice)
 }
 

@@ -149,7 +149,7 @@ func TestFailedApplyNamesTheServicesThatKeepTheirNewVersion(t *testing.T) {
 
 	_, err := result()
 	clitest.WantError(t, err, "service web: revision 2 failed",
-		"the new version stays in worker; 'orchctl rollback -p shop' returns the whole project")
+		"that has not rolled back worker; 'orchctl rollback -p shop' returns the whole project")
 
 	clitest.MustRun(t, "rollback", "-p", "shop", "--yes")
 	if image := clitest.NewestOf(c.FakeLeader, "worker").Spec.Image; image != "app:1" {

@@ -107,8 +107,8 @@ func (r projectRollback) send(request api.ProjectRollbackRequest) (api.ProjectRo
 	return r.client.RollBackProject(ctx, r.Project.Name, request)
 }
 
-// lock does not wait for an apply that has made all its changes and is rolling out, because the user may be rolling
-// back to end just that. A rollback with data always takes the lock.
+// lock takes none while an apply is rolling out, because the user may be rolling back to end just that. A rollback
+// with data always takes the lock.
 func (r projectRollback) lock() (apply.ProjectLock, error) {
 	ctx, cancel := context.WithTimeout(r.cmd.Context(), r.Timeout)
 	defer cancel()

@@ -2,8 +2,8 @@ package await
 
 import "orch/fsm"
 
-// UpdatedBesideFailure returns the services that keep their new version although the update of another has failed.
-// It returns nil if none has failed.
+// UpdatedBesideFailure returns the services that have or get their new version although the update of another has
+// failed. It returns nil if none has failed.
 func UpdatedBesideFailure(watches []*Rollout) (updated []string) {
 	hasFailure := false
 	for _, w := range watches {
