@@ -1,6 +1,7 @@
 package clitest
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"log/slog"
@@ -34,7 +35,14 @@ func InterceptRequests(t *testing.T, intercept func(http.ResponseWriter, *http.R
 // NodeProxy passes requests on to n1.
 func NodeProxy() http.Handler {
 	return &httputil.ReverseProxy{
-		Rewrite:  func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", r.In.Host },
+		Rewrite: func(r *httputil.ProxyRequest) {
+			r.Out.URL.Scheme, r.Out.URL.Host = "http", r.In.Host
+			if r.In.ContentLength > 0 {
+				// A body in memory is sent with the header. A node that refuses it unread could otherwise close first.
+				body, _ := io.ReadAll(r.In.Body) // a short body fails the request
+				r.Out.Body = io.NopCloser(bytes.NewReader(body))
+			}
+		},
 		ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelError),
 		Transport: &http.Transport{DisableKeepAlives: true,
 			DialContext: func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", "n1.sock") }},
