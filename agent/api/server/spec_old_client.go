@@ -19,7 +19,7 @@ func checkClientRelease(v *fsm.State, r *http.Request, spec appspec.Spec) error 
 	}
 
 	return fmt.Errorf("%w: this orchctl would drop protections of service %s, which a newer one has applied: "+
-		"install orchctl 2.0.0 or later (a program that uses the API only needs to send a Content-Type)",
+		"install version 2.0.0 or later (a program that uses the API only needs to send a Content-Type)",
 		api.ErrBadRequest, spec.Name)
 }
 

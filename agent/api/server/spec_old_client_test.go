@@ -87,7 +87,7 @@ func TestOldOrchctlIsRefusedFromItsPlanOn(t *testing.T) {
 		"/v1/plan?keep_project=1": goHeader, "/v1/services?keep_project=1": goHeader, "/v1/services": adopts,
 	} {
 		w := postActs(n, path, header)
-		if w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), "install orchctl 2.0.0") {
+		if w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), "install version 2.0.0") {
 			t.Errorf("%s: response = %d %s, want a refusal that names the version", path, w.Code, w.Body)
 		}
 	}

@@ -81,7 +81,7 @@ func (p *releasedProject) applyAsReleased() {
 func (p *releasedProject) expectReleasedApplyRefused() {
 	p.t.Helper()
 	out, err := p.runAsReleased(append(slices.Clone(p.applyArgs), "--force")...)
-	if err == nil || !strings.Contains(strings.Join(strings.Fields(out), " "), "install orchctl 2.0.0") {
+	if err == nil || !strings.Contains(strings.Join(strings.Fields(out), " "), "install version 2.0.0") {
 		p.t.Errorf("the released orchctl: error = %v, want a refusal that names the version:\n%s", err, out)
 	}
 }
