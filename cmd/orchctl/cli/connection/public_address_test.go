@@ -63,7 +63,8 @@ func TestBundleVariableUsesTheHTTPSPort(t *testing.T) {
 	if _, err := runWith(admin, "ca", "rotate"); err == nil || !strings.Contains(err.Error(), "lock you out") {
 		t.Errorf("ca rotate = %v, want a refusal", err)
 	}
-	cfg, err := ui.Commands{Session: &cli.Session{}, Connector: &connection.Connector{BundleText: admin}}.Config(t.Context())
+	connector := &connection.Connector{BundleText: admin}
+	cfg, err := ui.Commands{Session: &cli.Session{Connect: connector.Connect}, Connector: connector}.Config(t.Context())
 	if err != nil || cfg.Remote || cfg.Addrs[0] != node.Requests.TLSAddr || !slices.Contains(cfg.Addrs, silent.Addr().String()) {
 		t.Errorf("the dashboard has the addresses %v, Remote = %v, %v; want only the public ones", cfg.Addrs, cfg.Remote, err)
 	}
