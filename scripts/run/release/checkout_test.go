@@ -27,7 +27,7 @@ func newCheckout(t *testing.T, proofs ...proof) *checkout {
 	}
 	c := &checkout{t: t, proofs: proofs, signals: make(chan os.Signal, 2)}
 	files := map[string]string{
-		"go.mod":                "module sample\n\ngo 1.26\n",
+		"go.mod":                "module sample\n\ngo 1.27\n",
 		"Makefile":              "package:\n\techo built >>ran; mkdir -p dist; touch dist/orch_1_$(ARCHS).deb\n",
 		".gitignore":            "*.out\n",
 		"agent/node.go":         "package agent\n",

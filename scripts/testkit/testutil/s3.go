@@ -21,7 +21,7 @@ import (
 
 // gatewayPackage is a real S3 server that stores objects in a directory. It is fetched from the Go
 // module proxy.
-const gatewayPackage = "github.com/versity/versitygw/cmd/versitygw@v1.8.0"
+const gatewayPackage = "github.com/versity/versitygw/cmd/versitygw@v1.12.0"
 
 // Credentials holds the S3 credentials by environment variable. Parallel tests must set them once,
 // before any of them starts.
