@@ -315,7 +315,7 @@ func (s *postgresServer) testServerDown(t *testing.T) {
 // process.
 func (s *postgresServer) signalAll(sig syscall.Signal) {
 	out, _ := exec.Command("pgrep", "-P", strconv.Itoa(s.Cmd.Process.Pid)).Output()
-	for _, f := range strings.Fields(string(out)) {
+	for f := range strings.FieldsSeq(string(out)) {
 		if pid, err := strconv.Atoi(f); err == nil {
 			syscall.Kill(pid, sig)
 		}

@@ -145,7 +145,7 @@ func encodeLabels(labels map[string]string) string {
 // LabelSet returns the labels of a node.
 func (n Node) LabelSet() map[string]string {
 	out := map[string]string{}
-	for _, pair := range strings.Split(n.Labels, ",") {
+	for pair := range strings.SplitSeq(n.Labels, ",") {
 		if k, v, ok := strings.Cut(pair, "="); ok {
 			out[k] = v
 		}

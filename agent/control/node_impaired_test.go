@@ -317,7 +317,7 @@ func TestPlacementCountsContainersForEachGiB(t *testing.T) {
 			m := sizedModel(t, c.nodes...)
 
 			var got []string
-			for _, service := range strings.Fields("db mail redis search web worker") {
+			for service := range strings.FieldsSeq("db mail redis search web worker") {
 				m.putServices(specWithMemory(service, 1, 64))
 				got = append(got, m.nodesOf(service))
 			}
@@ -332,7 +332,7 @@ func TestPlacementCountsContainersForEachGiB(t *testing.T) {
 
 func TestRebalancingFillsLargerNode(t *testing.T) {
 	m := newPlanModel(t)
-	for _, service := range strings.Fields("db mail redis search web worker") {
+	for service := range strings.FieldsSeq("db mail redis search web worker") {
 		m.putServices(specWithMemory(service, 1, 64))
 	}
 

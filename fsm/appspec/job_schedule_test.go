@@ -27,7 +27,7 @@ func TestJobDueTimes(t *testing.T) {
 	} {
 		at, err := time.Parse(time.RFC3339, c.after)
 		var got []string
-		for range strings.Fields(c.want) {
+		for range strings.FieldsSeq(c.want) {
 			if err == nil {
 				at, err = Job{Schedule: c.schedule, Timezone: c.zone}.NextDue(at)
 			}

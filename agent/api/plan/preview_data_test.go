@@ -14,7 +14,7 @@ func TestPreviewDataChoosesVolumesAndNodes(t *testing.T) {
 		return fsm.VolumeRecord{Key: key, Project: project, Node: node, Epoch: 1, State: fsm.VolumeReady}
 	}
 	own := map[string]string{}
-	for _, name := range strings.Fields("cache db down foreign fresh mine plain replicas shop-p-named spread") {
+	for name := range strings.FieldsSeq("cache db down foreign fresh mine plain replicas shop-p-named spread") {
 		own[name] = "shop-p-" + name
 	}
 	v := &fsm.State{Level: fsm.ProjectLevel,
@@ -49,7 +49,7 @@ func TestPreviewDataChoosesVolumesAndNodes(t *testing.T) {
 		var specs []appspec.Spec
 		for names := range strings.SplitSeq(services, ",") {
 			var spec appspec.Spec
-			for _, name := range strings.Fields(names) {
+			for name := range strings.FieldsSeq(names) {
 				scope := map[string]string{"replicas": appspec.ScopeReplica}[name]
 				spec.Volumes = append(spec.Volumes, appspec.Volume{Name: "shop-p-" + name, Scope: scope})
 			}

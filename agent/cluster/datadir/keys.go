@@ -114,7 +114,7 @@ func (d *Dir) GossipKeys() ([][]byte, error) {
 	}
 
 	var keys [][]byte
-	for _, line := range bytes.Fields(b) {
+	for line := range bytes.FieldsSeq(b) {
 		k, err := base64.StdEncoding.DecodeString(string(line))
 		if err != nil || len(k) != GossipKeyLen {
 			return nil, fmt.Errorf("%w: %s contains an invalid key: copy it from another node of this cluster, with mode 0600",

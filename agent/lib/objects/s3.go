@@ -198,10 +198,9 @@ func (s *S3) Delete(ctx context.Context, key string) error {
 // translateError maps S3 errors to those of package fs. It drops the request ID, so that
 // a repeated failure has the same text.
 func translateError(err error) error {
-	var apiErr smithy.APIError
 	var responseErr *awshttp.ResponseError
 	code := ""
-	if errors.As(err, &apiErr) {
+	if apiErr, ok := errors.AsType[smithy.APIError](err); ok {
 		code, err = apiErr.ErrorCode(), fmt.Errorf("%s: %s", apiErr.ErrorCode(), apiErr.ErrorMessage())
 	} else if errors.As(err, &responseErr) &&
 		(responseErr.HTTPStatusCode() == http.StatusNotFound || responseErr.HTTPStatusCode() == http.StatusMovedPermanently) {

@@ -199,7 +199,7 @@ func TestOwnerOfAContainersOutput(t *testing.T) {
 		"service=../web number=1":                                               "dropped",
 	} {
 		c := engine.Container{ID: "a", Labels: map[string]string{}, Created: time.UnixMilli(-time.Hour.Milliseconds())}
-		for _, label := range strings.Fields(labels) {
+		for label := range strings.FieldsSeq(labels) {
 			key, value, _ := strings.Cut(label, "=")
 			c.Labels["orch."+key] = value
 		}

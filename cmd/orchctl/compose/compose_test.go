@@ -244,8 +244,7 @@ func TestErrorsNameLineAndKey(t *testing.T) {
 	} {
 		f := writeProject(t, nil)
 		_, err := Read(t.Context(), f, []byte("services:\n  web:\n    "+definition+"\n"), nil)
-		var fileErr specfile.Error
-		if !errors.As(err, &fileErr) {
+		if _, ok := errors.AsType[specfile.Error](err); !ok {
 			t.Errorf("%s: %v", definition, err)
 			continue
 		}

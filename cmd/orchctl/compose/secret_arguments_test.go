@@ -12,13 +12,13 @@ import (
 )
 
 func TestSecretNames(t *testing.T) {
-	for _, name := range strings.Fields(`POSTGRESQL_PASS ADMIN_PW MYSQL_PWD MEILI_MASTER_KEY KEY_BASE HASH_SALT PEPPER SENTRY_DSN NEO4J_AUTH
+	for name := range strings.FieldsSeq(`POSTGRESQL_PASS ADMIN_PW MYSQL_PWD MEILI_MASTER_KEY KEY_BASE HASH_SALT PEPPER SENTRY_DSN NEO4J_AUTH
 		JWT VAPID_PRIVATE mail__auth__pass smtpPass DBPASS APIKEY`) {
 		if !isSecretName(name) {
 			t.Errorf("%s is not taken for a secret", name)
 		}
 	}
-	for _, name := range strings.Fields(`PWD OLDPWD DB_PASSWORD_FILE KEYCLOAK_HOST BYPASS_CACHE AUTHOR PASSIVE_MODE TZ`) {
+	for name := range strings.FieldsSeq(`PWD OLDPWD DB_PASSWORD_FILE KEYCLOAK_HOST BYPASS_CACHE AUTHOR PASSIVE_MODE TZ`) {
 		if isSecretName(name) {
 			t.Errorf("%s is taken for a secret", name)
 		}

@@ -327,7 +327,7 @@ func TestPostgresRecoverRestartsOnlyCallers(t *testing.T) {
 		{"name":"sho","isolated":true}, {"name":"shop","isolated":true}, {"name":"shop-1","isolated":true,"preview_of":"shop"}]`
 	overview := api.Overview{Services: map[string]api.ServiceSettings{"db": {}, "etcd": {}, "postgres-archive": {Project: "postgres"}},
 		Containers: []api.Row{{Service: "db", Status: true, Phase: fsm.Running}, {Service: "etcd", Status: true, Phase: fsm.Running}}}
-	for _, project := range strings.Split(" blog blog-1 monitor open postgres sho shop shop-1", " ") {
+	for project := range strings.SplitSeq(" blog blog-1 monitor open postgres sho shop shop-1", " ") {
 		overview.Status.Services = append(overview.Status.Services,
 			api.ServiceStatus{Name: strings.TrimPrefix(project+"-web", "-"), Project: project, State: api.StateFailed})
 	}

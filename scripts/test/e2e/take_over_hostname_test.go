@@ -105,7 +105,7 @@ func startStoreApplication(t *testing.T, services map[string][]string) *storeApp
 	a.run("docker", "build", "--network=none", "-t", name, ".")
 	a.run(a.compose, "up", "--detach")
 
-	for _, id := range strings.Fields(a.run(a.compose, "ps", "-q")) {
+	for id := range strings.FieldsSeq(a.run(a.compose, "ps", "-q")) {
 		a.await("the start of "+id, func() error {
 			_, err := a.project.run(a.ctx, "docker", "exec", id, "test", "-e", "/tmp/started")
 			return err

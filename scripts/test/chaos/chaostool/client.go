@@ -29,7 +29,7 @@ func runClients(ctx context.Context, host string, commands <-chan string, emit f
 			return nil
 		case command := <-commands:
 			listed := map[string]bool{}
-			for _, addr := range strings.Fields(command) {
+			for addr := range strings.FieldsSeq(command) {
 				listed[addr] = true
 				if cancels[addr] == nil {
 					ctx, cancel := context.WithCancelCause(ctx)
