@@ -94,14 +94,20 @@ func TestRollbackReturnsARemovedPassword(t *testing.T) {
 }
 
 func safeDefaultsMarkSamples() map[string]Command {
-	return map[string]Command{"05-put-service-level-23-safe-defaults": PutService{
-		Spec: appspec.Spec{Name: "web", Image: "shop"}, Marks: appspec.SpecMarks{SafeDefaults: true}}}
+	spec := appspec.Spec{Name: "web", Image: "shop"}
+	withMounts := appspec.SpecMarks{Compose: true, SafeDefaults: true, UnsavedMounts: ".:/app\n"}
+
+	return map[string]Command{
+		"05-put-service-level-23-safe-defaults":  PutService{Spec: spec, Marks: appspec.SpecMarks{SafeDefaults: true}},
+		"05-put-service-level-23-unsaved-mounts": PutService{Spec: spec, Marks: withMounts},
+	}
 }
 
 func safeDefaultsMarkSnapshot() *State {
 	s := maxInFlightSnapshot()
 	s.Level = SafeDefaultsLevel
 	s.Services[0].Revisions[0].Marks.SafeDefaults = true
+	s.Services[0].Revisions[0].Marks.UnsavedMounts = ".:/app\n"
 	return s
 }
 

@@ -343,6 +343,9 @@ func (c PauseWorker) apply(d *draft) (any, error) {
 // addLastingMarks marks a service that an apply leaves unchanged.
 func (d *draft) addLastingMarks(sv Service, added appspec.SpecMarks) {
 	marks := sv.Newest().Marks.WithLasting(added)
+	if added.Compose && added.SafeDefaults { // ':ro' on a mount that is left out changes no spec
+		marks.UnsavedMounts = added.UnsavedMounts
+	}
 	if marks == sv.Newest().Marks {
 		return
 	}

@@ -103,6 +103,9 @@ func encodeSource(q url.Values, spec appspec.Spec) {
 	if spec.Source.Marks.AllowsWorker {
 		q.Set("mark_allows_worker", "1")
 	}
+	if mounts := spec.Source.Marks.UnsavedMounts; mounts != "" {
+		q.Set("mark_unsaved_mounts", string(mounts))
+	}
 }
 
 // DecodeSource reads the source of a spec from a request's query.
@@ -115,6 +118,7 @@ func DecodeSource(q url.Values) appspec.SpecSource {
 		Marks: appspec.SpecMarks{
 			Compose: q.Get("mark_compose") == "1", GuessedCheck: q.Get("mark_guessed_check") == "1",
 			AllowsWorker: q.Get("mark_allows_worker") == "1", SafeDefaults: q.Get("mark_safe_defaults") == "1",
+			UnsavedMounts: appspec.UnsavedMounts(q.Get("mark_unsaved_mounts")),
 		},
 	}
 }

@@ -170,11 +170,16 @@ type SpecMarks struct {
 	AllowsWorker bool `json:"allows_worker,omitempty" level:"22"`
 	// SafeDefaults is set once an orchctl of 2.0.0 or later has applied the service.
 	SafeDefaults bool `json:"safe_defaults,omitempty" level:"23"`
+	// UnsavedMounts are where a container's files would be lost with it. Without SafeDefaults they are unknown.
+	UnsavedMounts UnsavedMounts `json:"unsaved_mounts,omitempty" level:"23"`
 }
 
 // WithLasting returns m with those marks of other that are about the service, and not about one of its revisions.
 // An unchanged apply stores them, and a rollback keeps them.
 func (m SpecMarks) WithLasting(other SpecMarks) SpecMarks {
+	if !m.SafeDefaults {
+		m.UnsavedMounts = other.UnsavedMounts
+	}
 	m.AllowsWorker = m.AllowsWorker || other.AllowsWorker
 	m.SafeDefaults = m.SafeDefaults || other.SafeDefaults
 	return m

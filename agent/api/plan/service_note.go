@@ -120,11 +120,15 @@ func storesWorkerMark(v *fsm.State, spec appspec.Spec) bool {
 	return isMissing && v.AtLevel() >= fsm.ExplicitSettingsLevel
 }
 
-// storesSafeDefaultsMark reports whether an apply of an unchanged spec would still store SafeDefaults.
+// storesSafeDefaultsMark reports whether an apply of an unchanged spec would still store SafeDefaults, or
+// other UnsavedMounts.
 func storesSafeDefaultsMark(v *fsm.State, spec appspec.Spec) bool {
 	sv, exists := v.Service(spec.Name)
-	isMissing := exists && spec.Source.Marks.SafeDefaults && !sv.Newest().Marks.SafeDefaults
-	return isMissing && v.AtLevel() >= fsm.SafeDefaultsLevel
+	marks, stored := spec.Source.Marks, sv.Newest().Marks
+	if !exists || !marks.SafeDefaults || v.AtLevel() < fsm.SafeDefaultsLevel {
+		return false
+	}
+	return !stored.SafeDefaults || (marks.Compose && marks.UnsavedMounts != stored.UnsavedMounts)
 }
 
 // workerNote explains the order of a worker's update, and names the way out.

@@ -150,6 +150,9 @@ func (s *Server) putCommand(r *http.Request, spec appspec.Spec, image fsm.Image,
 		c.Marks = spec.Source.Marks
 		c.Marks.AllowsWorker = c.Marks.AllowsWorker && level >= fsm.ExplicitSettingsLevel
 		c.Marks.SafeDefaults = c.Marks.SafeDefaults && level >= fsm.SafeDefaultsLevel
+		if !c.Marks.SafeDefaults {
+			c.Marks.UnsavedMounts = ""
+		}
 	}
 
 	return c
