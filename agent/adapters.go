@@ -111,6 +111,15 @@ func imagePinner(eng containerEngine) func(context.Context, string, string, map[
 	return d.PinImage
 }
 
+// containerKeeper returns nil for processes, which have no files of their own.
+func containerKeeper(eng containerEngine) runner.Keeper {
+	d, ok := eng.(*docker.Engine)
+	if !ok {
+		return nil
+	}
+	return d
+}
+
 // keepingStopper returns nil for processes, which are never taken for workers.
 func keepingStopper(eng containerEngine) func(context.Context, string, time.Duration) (bool, error) {
 	d, ok := eng.(*docker.Engine)

@@ -30,6 +30,7 @@
 // Other containers have their own files: tasks.go for before commands, jobs.go for runs of jobs,
 // one_off.go for one-off commands, verify.go for checks of backups, spare.go for containers that are
 // created in advance, and image_pins.go for containers that keep an image from being pruned.
+// kept.go stops a container instead of removing it, so that its files can still be read.
 // volume_freeze.go pauses the users of a volume for a copy, and shutdown.go stops queue workers when the
 // machine shuts down.
 //

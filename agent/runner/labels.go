@@ -129,11 +129,13 @@ func versionOfRow(r *fsm.Container) rowVersion {
 	return rowVersion{r.Created, r.Generation}
 }
 
-// groupByRow groups containers by row key.
+// groupByRow groups containers by row key. A kept container belongs to no row.
 func groupByRow(list []Container) map[rowKey][]Container {
 	m := map[rowKey][]Container{}
 	for _, c := range list {
-		m[rowKeyOf(c)] = append(m[rowKeyOf(c)], c)
+		if !c.IsKept() {
+			m[rowKeyOf(c)] = append(m[rowKeyOf(c)], c)
+		}
 	}
 	return m
 }

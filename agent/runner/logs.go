@@ -45,8 +45,12 @@ func (r *Runner) Logs(ctx context.Context, service string, number int, o Output,
 	return nil
 }
 
-// Containers lists this node's containers, running or not.
-func (r *Runner) Containers(ctx context.Context) ([]Container, error) { return r.listContainers(ctx) }
+// Containers lists this node's containers, running or not, apart from the kept ones.
+func (r *Runner) Containers(ctx context.Context) ([]Container, error) {
+	list, err := r.listContainers(ctx)
+	list, _ = withoutKept(list)
+	return list, err
+}
 
 // DeleteSavedOutput deletes the crash logs and other saved output of a service, unless one has that name.
 func (r *Runner) DeleteSavedOutput(service string) {

@@ -53,7 +53,8 @@ func (r *Runner) pass(ctx context.Context) (time.Duration, error) {
 
 	list, spares := withoutSpares(list)
 	list, pins := withoutPins(list)
-	r.sweepFiles(ctx, list, busy)
+	list, kept := withoutKept(list)
+	r.sweepFiles(ctx, slices.Concat(list, r.keptFileOwners(kept)), busy)
 
 	stopping := r.stoppingTasks(list)
 	list = r.reconcileTasks(ctx, list)
@@ -87,6 +88,7 @@ func (r *Runner) pass(ctx context.Context) (time.Duration, error) {
 	}
 
 	r.reconcileSpares(ctx, snap, spares)
+	r.reconcileKept(ctx, snap, kept)
 	r.sweepImageVolumes(snap, busy)
 
 	r.pruneRowStates(func(k rowKey) bool {

@@ -93,6 +93,8 @@ type Config struct {
 	PinImage func(ctx context.Context, name, imageID string, labels map[string]string) error
 	// StopAndKeep stops a container without removing it. If it is nil, StopWorkers does nothing.
 	StopAndKeep func(ctx context.Context, id string, grace time.Duration) (killed bool, err error)
+	// Keeper keeps containers whose files must outlast them. If it is nil, they are removed.
+	Keeper Keeper
 	// Pauser and Watchdog are needed for FreezeVolumes, and Watchdog also for leases. Both may be nil.
 	Pauser   Pauser
 	Watchdog Watchdog
@@ -132,6 +134,7 @@ type Runner struct {
 	failingStops failingStops
 	spares       spareTracker
 	pins         pinTracker
+	kept         keptTracker
 	sweeper      volumeSweeper
 	witness      exitWitness
 	gate         volumeGate

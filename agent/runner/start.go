@@ -104,6 +104,10 @@ func (r *Runner) prepareSpecAs(ctx context.Context, row fsm.Container, revision 
 		}
 	}
 
+	if err := r.vacateFilesDir(spec.Name); err != nil {
+		return spec, err
+	}
+
 	r.setVolumeHistory(&spec, revision.Spec, replica)
 	if err := r.writeFiles(&spec, revision.Spec.Files); err != nil {
 		return spec, err

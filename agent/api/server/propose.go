@@ -197,7 +197,7 @@ func authorizeProposal(caller api.Identity, v *fsm.State, c fsm.Command) error {
 		}
 		return requireSelf(c.Node.ID)
 	case fsm.Note:
-		if slices.Contains([]string{"died", "stopped", fsm.EventOOMKilled, "leader-restored"}, c.What) {
+		if slices.Contains([]string{"died", "stopped", "kept", fsm.EventOOMKilled, "leader-restored"}, c.What) {
 			return requireSelf(c.Node)
 		}
 	case fsm.Admit:

@@ -114,6 +114,13 @@ func (d *Engine) List(ctx context.Context, labels map[string]string) ([]engine.C
 // exit code. A created container has neither and is not inspected, because that would block until
 // it has started, which takes many seconds on a slow disk.
 func (d *Engine) fromSummary(s container.Summary) (engine.Container, bool) {
+	if len(s.Names) > 0 && s.State == engine.StateExited {
+		c := engine.Container{ID: s.ID, Name: strings.TrimPrefix(s.Names[0], "/"), Image: s.Image, Labels: s.Labels, State: s.State}
+		if c.IsKept() { // how it exited no longer matters
+			return c, true
+		}
+	}
+
 	isRunningOrCreated := s.State == engine.StateRunning || s.State == engine.StateCreated
 	if !isRunningOrCreated || len(s.Names) == 0 || s.NetworkSettings == nil {
 		return engine.Container{}, false

@@ -27,6 +27,9 @@ func (d *Engine) announceRemoval(ctx context.Context, id string) {
 		c.State == container.StateDead {
 		return
 	}
+	if c.IsKept() {
+		return // Keep has announced it
+	}
 	if c.State != engine.StateExited {
 		killCtx, cancel := context.WithTimeout(ctx, queryTimeout)
 		defer cancel()
