@@ -281,6 +281,7 @@ func samples() map[string]Command {
 	maps.Copy(all, updateOrderSamples())
 	maps.Copy(all, readBackSamples())
 	maps.Copy(all, causeSamples())
+	maps.Copy(all, mountOwnerSamples())
 	maps.Copy(all, deploymentSamples())
 	maps.Copy(all, atomicSamples())
 	return all

@@ -256,6 +256,7 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 	snapshots["snapshot-level-23-regression"] = regressionSnapshot()
 	snapshots["snapshot-level-23-update-order"] = updateOrderSnapshot()
 	snapshots["snapshot-level-18-public-api"] = publicAPISnapshot()
+	snapshots["snapshot-level-23-mount-owners"] = mountOwnerSnapshot()
 	snapshots["snapshot-level-19-check-trial"] = checkTrialSnapshot()
 	set := map[string]bool{}
 	for _, s := range snapshots {

@@ -217,6 +217,9 @@ func TestRequiredLevel(t *testing.T) {
 		if _, ofUpdateOrder := updateOrderSamples()[name]; ofUpdateOrder {
 			want.level, want.key = 23, key
 		}
+		if _, hasOwners := mountOwnerSamples()[name]; hasOwners {
+			want.level, want.key = 23, key
+		}
 		if _, denies := denySamples()[name]; denies {
 			want.level, want.key = 22, "spec.deny"
 		}

@@ -52,6 +52,8 @@ type Revision struct {
 	SkipsBefore bool `json:"skips_before,omitempty" level:"19"`
 	// Migrations are those that have yet to succeed before its build may start.
 	Migrations []Migration `json:"migrations,omitempty" level:"23"`
+	// CopyTimes has the Unix time at which each file and bundle last changed, by target; see CopyTime.
+	CopyTimes map[string]int64 `json:"copy_times,omitempty" level:"23"`
 	// TookKeptEnv is set if an apply has changed the variables to those that the project kept. They stay if it fails.
 	TookKeptEnv bool `json:"took_kept_env,omitempty" level:"20"`
 	// DataRestored is set by a rollback with data. The earlier revisions may not fit those data.

@@ -103,6 +103,7 @@ func (sv Service) hasRestart(id string) bool {
 func (d *draft) addRevision(s *Service, r Revision) {
 	r.Trial = d.beginTrial(*s, r)
 	r.Migrations = d.migrationsOf(*s, r)
+	r.CopyTimes = d.copyTimesOf(*s, r)
 	r.At = d.Stamp
 	r.Outcome = Rolling
 	d.carryOverReadiness(*s, r)

@@ -70,6 +70,8 @@ func (s Spec) containerConfig() Spec {
 		s.Volumes[i].IfLost = ""
 		s.Volumes[i].Backup = nil
 		s.Volumes[i].RestoreAfter = 0
+		s.Volumes[i].Owner = ""
+		s.Volumes[i].Mode = ""
 		if s.Volumes[i].Scope != ScopeReplica { // the other scopes mount the same path
 			s.Volumes[i].Scope = ""
 		}

@@ -134,6 +134,7 @@ var (
 
 func (s Spec) checkContainerOptions(check func(ok bool, key string, value any, want string)) {
 	s.checkDockerOptions(check)
+	s.checkOwners(check)
 	check(accountRE.MatchString(s.User), "user", strconv.Quote(s.User),
 		"a user name or numeric ID with an optional group, such as postgres, 1000 or 1000:1000")
 	check(hostnameRE.MatchString(s.Hostname), "hostname", strconv.Quote(s.Hostname),

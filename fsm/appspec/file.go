@@ -22,6 +22,8 @@ type File struct {
 	Executable bool   `json:"executable,omitempty" yaml:"executable,omitempty"`
 	// Mode overrides the default permissions and Executable.
 	Mode FileMode `json:"mode,omitempty" yaml:"mode,omitempty" level:"12"`
+	// Owner overrides the default owner, unless the container's user could then not read the file.
+	Owner Owner `json:"owner,omitempty" yaml:"owner,omitempty" level:"23"`
 }
 
 // Base64 is the Encoding for binary content.

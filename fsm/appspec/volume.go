@@ -22,6 +22,10 @@ type Volume struct {
 	ReadOnly bool `json:"read_only,omitempty" yaml:"read_only,omitempty" level:"13"`
 	// NoCopy creates the volume empty, instead of with the files that the image has at Target.
 	NoCopy bool `json:"no_copy,omitempty" yaml:"no_copy,omitempty" level:"13"`
+	// Owner and Mode are given to the top directory when the volume is created. If the user of the container that
+	// creates it could not use it then, that user becomes the owner.
+	Owner Owner         `json:"owner,omitempty" yaml:"owner,omitempty" level:"23"`
+	Mode  DirectoryMode `json:"mode,omitempty" yaml:"mode,omitempty" level:"23"`
 
 	// Backup turns on the standby copy, and backups if the cluster has a repository.
 	Backup *Backup `json:"backup,omitempty" yaml:"backup,omitempty" level:"14"`
