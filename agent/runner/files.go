@@ -11,14 +11,18 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
+	"orch/agent/runner/engine"
+	"orch/fsm"
 	"orch/fsm/appspec"
 )
 
 // writeFiles writes the files of a container that is about to start, and adds their mounts to its
 // spec. Their directory is named after the container and is not accessible to other users of the
 // host.
-func (r *Runner) writeFiles(spec *Spec, files []appspec.File) error {
+func (r *Runner) writeFiles(spec *Spec, revision fsm.Revision) error {
+	files := revision.Spec.Files
 	if len(files) == 0 {
 		return nil
 	}
@@ -28,7 +32,7 @@ func (r *Runner) writeFiles(spec *Spec, files []appspec.File) error {
 	}
 	for i, f := range files {
 		path := filepath.Join(dir, strconv.Itoa(i))
-		if err := writeFile(spec, path, f); err != nil {
+		if err := writeFile(spec, path, f, revision.CopyTime(f.Target)); err != nil {
 			return fmt.Errorf("files: %s: %w", f.Target, err)
 		}
 		spec.Mounts = append(spec.Mounts, Mount{Source: path, Target: f.Target, ReadOnly: true})
@@ -37,12 +41,15 @@ func (r *Runner) writeFiles(spec *Spec, files []appspec.File) error {
 }
 
 // writeFile writes one file. If it cannot set the owner, it leaves that to the engine.
-func writeFile(spec *Spec, path string, f appspec.File) error {
+func writeFile(spec *Spec, path string, f appspec.File, modified time.Time) error {
 	content, err := f.Bytes()
 	if err != nil {
 		return err
 	}
 	if err := errors.Join(os.RemoveAll(path), os.WriteFile(path, content, 0o600)); err != nil {
+		return err
+	}
+	if err := os.Chtimes(path, modified, modified); err != nil { // the zero time changes nothing
 		return err
 	}
 
@@ -51,7 +58,15 @@ func writeFile(spec *Spec, path string, f appspec.File) error {
 		public = 0o555
 	}
 
+	if f.Owner != "" {
+		return setDeclaredOwner(spec, path, f, public)
+	}
+
 	owned := OwnedFile{Path: path, Mode: cmp.Or(f.Mode.Perm(), public&0o700), UnlessRoot: f.Mode == ""}
+	if !engine.IsPrivate(int64(owned.Mode)) && os.Geteuid() == 0 { // a container of root then needs no helper
+		public, owned.UnlessRoot = owned.Mode, true
+	}
+
 	user, _, _ := strings.Cut(spec.User, ":")
 	uid, err := strconv.Atoi(user)
 
@@ -65,6 +80,31 @@ func writeFile(spec *Spec, path string, f appspec.File) error {
 	}
 
 	return os.Chmod(path, public)
+}
+
+// setDeclaredOwner gives a file its Owner and its mode. The engine decides whether the container's user can read it.
+func setDeclaredOwner(spec *Spec, path string, f appspec.File, public fs.FileMode) error {
+	uid, gid := f.Owner.IDs()
+	mode := cmp.Or(f.Mode.Perm(), public&0o700)
+	if f.Mode == "" && uid == 0 {
+		mode = public
+	}
+
+	canChown := os.Geteuid() == 0
+	if canChown {
+		if err := os.Chown(path, uid, gid); err != nil {
+			return err
+		}
+	}
+
+	lacksOwner := uid == appspec.NoID || (uid != 0 && !canChown)
+	if lacksOwner || engine.IsPrivate(int64(mode)) {
+		kept := map[string]engine.Ownership{".": engine.OwnershipOf(f.Owner, int64(mode))}
+		spec.OwnedFiles = append(spec.OwnedFiles, OwnedFile{Path: path, UnlessRoot: true, KeepModes: true, Kept: kept,
+			Access: engine.ReadAccess})
+	}
+
+	return os.Chmod(path, mode)
 }
 
 // sweepFiles removes the files of containers that no longer exist, including those left by an

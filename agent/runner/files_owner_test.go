@@ -3,8 +3,9 @@ package runner
 import (
 	"os"
 	"path/filepath"
-	"slices"
+	"reflect"
 	"testing"
+	"time"
 
 	"orch/fsm/appspec"
 )
@@ -27,7 +28,7 @@ func TestWriteFileLeavesOwnershipToEngine(t *testing.T) {
 		for i := range tc.want {
 			tc.want[i].Path = path
 		}
-		if err := writeFile(&spec, path, tc.file); err != nil || !slices.Equal(spec.OwnedFiles, tc.want) {
+		if err := writeFile(&spec, path, tc.file, time.Time{}); err != nil || !reflect.DeepEqual(spec.OwnedFiles, tc.want) {
 			t.Errorf("%s: owned files = %+v, %v; want %+v", name, spec.OwnedFiles, err, tc.want)
 		}
 		if got, err := os.ReadFile(path); err != nil || string(got) != "text" {

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"orch/agent/lib/backoff"
+	"orch/agent/runner/bundles"
 	"orch/fsm"
 	"orch/fsm/appspec"
 )
@@ -62,9 +63,8 @@ type Config struct {
 	PrepareVolumes func(spec appspec.Spec, number int) error
 	// HasData reports whether containers have written to a replica's volume. It may be nil.
 	HasData func(key string) bool
-	// ExtractBundle creates a copy of a bundle at dest, unless dest exists, and reports whether some
-	// of it is not readable by everyone. It may be nil if no spec has bundles.
-	ExtractBundle func(ctx context.Context, digest, dest string) (private bool, err error)
+	// ExtractBundle creates a copy of a bundle at dest with that time, unless dest exists.
+	ExtractBundle func(ctx context.Context, digest, dest string, modified time.Time) (bundles.Permissions, error)
 	// CrashLogDir is the directory for crash logs. If it is empty, none are saved.
 	CrashLogDir string
 	// ClusterID returns "" until this node has joined a cluster.

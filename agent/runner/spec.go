@@ -81,7 +81,7 @@ func (r *Runner) containerSpec(row fsm.Container, s appspec.Spec, replica int) (
 			return Spec{}, fmt.Errorf("invalid volume name %q: use a name without slashes in the spec", v.Name)
 		}
 		out.Mounts = append(out.Mounts, Mount{Source: filepath.Join(r.cfg.VolumeDir, v.Key(replica)), Target: v.Target,
-			ReadOnly: v.ReadOnly, Volume: v.ReadOnly, NoCopy: v.NoCopy})
+			ReadOnly: v.ReadOnly, Volume: v.ReadOnly, NoCopy: v.NoCopy, Owner: v.Owner, Mode: v.Mode.Bits()})
 	}
 
 	for _, m := range s.Mounts {

@@ -109,11 +109,11 @@ func (r *Runner) prepareSpecAs(ctx context.Context, row fsm.Container, revision 
 	}
 
 	r.setVolumeHistory(&spec, revision.Spec, replica)
-	if err := r.writeFiles(&spec, revision.Spec.Files); err != nil {
+	if err := r.writeFiles(&spec, revision); err != nil {
 		return spec, err
 	}
 
-	if err = r.copyBundles(ctx, &spec, revision.Spec.Bundles); err == nil && r.cfg.JoinNetwork != nil {
+	if err = r.copyBundles(ctx, &spec, revision); err == nil && r.cfg.JoinNetwork != nil {
 		err = r.cfg.JoinNetwork(ctx, row.Service, &spec)
 	}
 

@@ -65,10 +65,12 @@ func (r *Runner) verificationSpec(ctx context.Context, row fsm.Container, revisi
 	if err := r.resolveImage(ctx, &spec, revision); err != nil {
 		return spec, err
 	}
-	if err := r.writeFiles(&spec, s.Files); err != nil {
+
+	revision.Spec = s // with its files unsealed
+	if err := r.writeFiles(&spec, revision); err != nil {
 		return spec, err
 	}
 
-	err = r.copyBundles(ctx, &spec, s.Bundles)
+	err = r.copyBundles(ctx, &spec, revision)
 	return spec, err
 }

@@ -20,6 +20,10 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+	"time"
+
+	"orch/agent/runner/engine"
+	"orch/fsm/appspec"
 )
 
 // Limits of one bundle. Every node stores it, and every container gets a copy.
@@ -42,13 +46,13 @@ func Digest(archive []byte) string { return fmt.Sprintf("sha256:%x", sha256.Sum2
 
 // Pack returns the archive of a directory or file, without the paths for which skip is true.
 // Sockets, pipes and devices are left out.
-func Pack(source string, skip func(path string) bool) ([]byte, error) {
+func Pack(source string, owners Owners, skip func(path string) bool) ([]byte, error) {
 	resolved, err := filepath.EvalSymlinks(source)
 	if err != nil {
 		return nil, err
 	}
 
-	var p packer
+	p := packer{owners: owners}
 	p.tar = tar.NewWriter(&p.archive)
 
 	err = filepath.WalkDir(resolved, func(file string, e fs.DirEntry, err error) error {
@@ -78,10 +82,13 @@ func Pack(source string, skip func(path string) bool) ([]byte, error) {
 }
 
 // PackFile returns the archive of a single file.
-func PackFile(content []byte, mode fs.FileMode) ([]byte, error) {
+func PackFile(content []byte, o engine.Ownership) ([]byte, error) {
+	header := &tar.Header{Typeflag: tar.TypeReg, Name: rootName, Size: int64(len(content))}
+	setOwnership(header, o)
+
 	var archive bytes.Buffer
 	w := tar.NewWriter(&archive)
-	err := w.WriteHeader(&tar.Header{Typeflag: tar.TypeReg, Name: rootName, Mode: int64(mode.Perm()), Size: int64(len(content))})
+	err := w.WriteHeader(header)
 	_, writeErr := w.Write(content)
 	if err = errors.Join(err, writeErr, w.Close()); err == nil && archive.Len() > MaxSize {
 		err = ErrTooLarge
@@ -101,6 +108,7 @@ func EmptyDirectory() []byte {
 type packer struct {
 	archive bytes.Buffer
 	tar     *tar.Writer
+	owners  Owners
 	entries int
 }
 
@@ -133,9 +141,19 @@ func (p *packer) add(name, file string, e fs.DirEntry) error {
 		return nil
 	}
 
-	// Owners differ between checkouts, so they are recorded only where they decide who can read.
-	if stat, ok := info.Sys().(*syscall.Stat_t); ok && isPrivate(header) {
+	// The user who packs differs between checkouts, and so is recorded only where that decides who can read.
+	if stat, ok := info.Sys().(*syscall.Stat_t); ok && engine.IsPrivate(header.Mode) {
 		header.Uid, header.Gid = int(stat.Uid), int(stat.Gid)
+	}
+	if p.owners == KeepOwners {
+		o := ForeignOwnership(info)
+		if header.Typeflag == tar.TypeSymlink {
+			o.Mode = header.Mode
+		}
+		if o.GID == appspec.NoID { // a checkout may inherit the bit
+			o.Mode &^= engine.Setgid
+		}
+		setOwnership(header, o)
 	}
 
 	p.entries++
@@ -151,14 +169,6 @@ func (p *packer) add(name, file string, e fs.DirEntry) error {
 	}
 
 	return nil
-}
-
-// isPrivate reports whether users other than the owner and the group cannot use an entry.
-func isPrivate(h *tar.Header) bool {
-	othersRead := h.Mode&0o004 != 0
-	ownerExecutes := h.Mode&0o100 != 0
-	othersExecute := h.Mode&0o001 != 0
-	return !othersRead || (ownerExecutes && !othersExecute)
 }
 
 // readEntries validates an archive and calls visit for each entry. Each lies in a directory that an
@@ -184,8 +194,9 @@ func readEntries(r io.Reader, visit func(h *tar.Header, content io.Reader) error
 			return fmt.Errorf("%w: %.200q is not a directory, a regular file or a symbolic link", ErrInvalid, h.Name)
 		case duplicate || path.Clean(h.Name) != h.Name || !isInTree:
 			return fmt.Errorf("%w: %.200q is listed twice, or is not in a directory of the archive", ErrInvalid, h.Name)
-		case h.Mode&^0o777 != 0:
-			return fmt.Errorf("%w: %.200q has mode %o; at most 777 is allowed", ErrInvalid, h.Name, h.Mode)
+		case h.Mode&^allowedModeBits(h) != 0:
+			return fmt.Errorf("%w: %.200q has mode %o; at most %o is allowed", ErrInvalid, h.Name, h.Mode,
+				allowedModeBits(h))
 		case len(isDir) >= MaxEntries || h.Size > MaxSize-size: // a sparse file is larger than its archive
 			return ErrTooLarge
 		}
@@ -197,33 +208,58 @@ func readEntries(r io.Reader, visit func(h *tar.Header, content io.Reader) error
 	}
 }
 
-// extract unpacks an archive to rootName in dir.
-func extract(r io.Reader, dir string) error {
+// extract unpacks an archive to rootName in dir. Its files and directories get that time, unless it is zero.
+func extract(r io.Reader, dir string, modified time.Time) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
 	}
 	defer root.Close()
 
-	return readEntries(r, func(h *tar.Header, content io.Reader) (err error) {
-		mode := fs.FileMode(h.Mode)
-		switch h.Typeflag {
-		case tar.TypeSymlink:
-			return root.Symlink(h.Linkname, h.Name)
-		case tar.TypeDir:
-			err, mode = root.Mkdir(h.Name, 0o700), mode|0o700 // an unprivileged orchd has to fill and remove it
-		default:
-			err = createFile(root, h.Name, content)
+	var names []string
+	err = readEntries(r, func(h *tar.Header, content io.Reader) error {
+		if h.Typeflag != tar.TypeSymlink {
+			names = append(names, h.Name)
 		}
-		if err == nil && os.Geteuid() == 0 {
-			err = root.Lchown(h.Name, h.Uid, h.Gid)
-		}
-		if err != nil {
+		return extractEntry(root, h, content)
+	})
+	if err != nil || modified.IsZero() {
+		return err
+	}
+
+	for _, name := range names { // only now, because each new entry changes the time of its directory
+		if err := root.Chtimes(name, modified, modified); err != nil {
 			return err
 		}
+	}
+	return nil
+}
 
-		return root.Chmod(h.Name, mode)
-	})
+// extractEntry leaves the setgid bit to the engine, because orchd's systemd unit forbids it.
+func extractEntry(root *os.Root, h *tar.Header, content io.Reader) (err error) {
+	mode := h.FileInfo().Mode() & (fs.ModePerm | fs.ModeSticky)
+	switch h.Typeflag {
+	case tar.TypeSymlink:
+		err = root.Symlink(h.Linkname, h.Name)
+	case tar.TypeDir:
+		err, mode = root.Mkdir(h.Name, 0o700), mode|0o700 // an unprivileged orchd has to fill and remove it
+	default:
+		err = createFile(root, h.Name, content)
+	}
+	if err != nil {
+		return err
+	}
+
+	if os.Geteuid() == 0 {
+		if err := root.Lchown(h.Name, h.Uid, h.Gid); err != nil {
+			return err
+		}
+	}
+	if h.Typeflag == tar.TypeSymlink {
+		return nil
+	}
+
+	return root.Chmod(h.Name, mode)
 }
 
 func createFile(root *os.Root, name string, content io.Reader) error {

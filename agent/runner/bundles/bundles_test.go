@@ -58,15 +58,15 @@ func newStores(t testing.TB, count int) ([]*Store, *atomic.Pointer[fsm.State]) {
 }
 
 func TestCopyHasContentModesAndLinks(t *testing.T) {
-	archive, err := Pack(writeTree(t), skipNothing)
+	archive, err := Pack(writeTree(t), KeepOwners, skipNothing)
 	must(t, err)
 	stores, _ := newStores(t, 2)
 	must(t, stores[0].Put(Digest(archive), bytes.NewReader(archive)))
 	dest := filepath.Join(t.TempDir(), "copy")
-	if private, err := stores[1].Extract(t.Context(), Digest(archive), dest); err != nil || !private {
-		t.Fatalf("Extract = %v, %v, want a private bundle", private, err)
+	if p, err := stores[1].Extract(t.Context(), Digest(archive), dest, time.Time{}); err != nil || !p.Private {
+		t.Fatalf("Extract = %v, %v, want a private bundle", p, err)
 	}
-	if again, err := Pack(dest, skipNothing); err != nil || !bytes.Equal(again, archive) {
+	if again, err := Pack(dest, KeepOwners, skipNothing); err != nil || !bytes.Equal(again, archive) {
 		t.Errorf("the copy has another archive than its source (%v)", err)
 	}
 	for file, want := range map[string]fs.FileMode{dest + "/sub/run.sh": 0o755, dest + "/key": 0o600, stores[1].path(Digest(archive)): 0o600} {
@@ -75,7 +75,7 @@ func TestCopyHasContentModesAndLinks(t *testing.T) {
 		}
 	}
 	must(t, os.WriteFile(dest+"/key", []byte("changed"), 0o600))
-	_, err = stores[1].Extract(t.Context(), Digest(archive), dest)
+	_, err = stores[1].Extract(t.Context(), Digest(archive), dest, time.Time{})
 	if content, _ := os.ReadFile(dest + "/key"); err != nil || string(content) != "changed" {
 		t.Errorf("after a second Extract the copy has %q (%v), want it unchanged", content, err)
 	}
@@ -83,7 +83,7 @@ func TestCopyHasContentModesAndLinks(t *testing.T) {
 
 func TestDigestFollowsContentOnly(t *testing.T) {
 	digest := func(dir string) string {
-		archive, err := Pack(dir, func(p string) bool { return filepath.Base(p) == "skipped" })
+		archive, err := Pack(dir, KeepOwners, func(p string) bool { return filepath.Base(p) == "skipped" })
 		must(t, err)
 		return Digest(archive)
 	}
@@ -98,7 +98,7 @@ func TestDigestFollowsContentOnly(t *testing.T) {
 		t.Error("a changed file has not changed the digest")
 	}
 	must(t, os.Truncate(b+"/key", MaxSize))
-	if _, err := Pack(b, skipNothing); !errors.Is(err, ErrTooLarge) {
+	if _, err := Pack(b, KeepOwners, skipNothing); !errors.Is(err, ErrTooLarge) {
 		t.Errorf("Pack of a large file = %v, want ErrTooLarge", err)
 	}
 }
@@ -127,6 +127,7 @@ func invalidArchives() map[string][]byte {
 		"hard link":      archiveOf(root, tar.Header{Typeflag: tar.TypeLink, Name: "content/x", Linkname: "x"}),
 		"device":         archiveOf(root, tar.Header{Typeflag: tar.TypeChar, Name: "content/x"}),
 		"setuid":         archiveOf(root, tar.Header{Name: "content/x", Mode: 0o4755}),
+		"setgid file":    archiveOf(root, tar.Header{Name: "content/x", Mode: 0o2755}),
 	}
 }
 
@@ -169,7 +170,7 @@ func FuzzExtract(f *testing.F) {
 		parent := t.TempDir()
 		dir := filepath.Join(parent, "staging")
 		must(t, os.Mkdir(dir, 0o700))
-		extract(bytes.NewReader(archive), dir)
+		extract(bytes.NewReader(archive), dir, time.Unix(1, 0))
 		must(t, os.RemoveAll(filepath.Join(dir, rootName)))
 		must(t, os.Remove(dir)) // fails unless everything was below rootName
 		must(t, os.Remove(parent))
@@ -179,17 +180,17 @@ func FuzzExtract(f *testing.F) {
 func TestDamagedArchiveIsDownloadedAgain(t *testing.T) {
 	stores, _ := newStores(t, 2)
 	digest, dest := Digest(EmptyDirectory()), filepath.Join(t.TempDir(), "copy")
-	if _, err := stores[0].Extract(t.Context(), digest, dest); !errors.Is(err, ErrMissing) {
+	if _, err := stores[0].Extract(t.Context(), digest, dest, time.Time{}); !errors.Is(err, ErrMissing) {
 		t.Fatalf("Extract of an unknown bundle = %v, want ErrMissing", err)
 	}
 	for _, s := range stores {
 		must(t, s.Put(digest, bytes.NewReader(EmptyDirectory())))
 	}
 	must(t, os.WriteFile(stores[0].path(digest), []byte("damaged"), 0o600))
-	if _, err := stores[0].Extract(t.Context(), digest, dest); !errors.Is(err, ErrInvalid) {
+	if _, err := stores[0].Extract(t.Context(), digest, dest, time.Time{}); !errors.Is(err, ErrInvalid) {
 		t.Fatalf("Extract of a damaged bundle = %v, want ErrInvalid", err)
 	}
-	_, err := stores[0].Extract(t.Context(), digest, dest)
+	_, err := stores[0].Extract(t.Context(), digest, dest, time.Time{})
 	must(t, err)
 }
 

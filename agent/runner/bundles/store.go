@@ -143,23 +143,23 @@ func checkFreeSpace(dir string, needed int64) error {
 	return disk.CheckInodes(dir)
 }
 
-// verify checks an archive and its digest, and reports whether it has private entries.
-func verify(f *os.File, digest string) (private bool, err error) {
+// verify checks an archive and its digest, and returns its permissions.
+func verify(f *os.File, digest string) (p Permissions, err error) {
 	hash := sha256.New()
 	size, err := io.Copy(hash, io.NewSectionReader(f, 0, MaxSize+1))
 	switch {
 	case err != nil:
-		return false, err
+		return p, err
 	case size > MaxSize:
-		return false, ErrTooLarge
+		return p, ErrTooLarge
 	case fmt.Sprintf("sha256:%x", hash.Sum(nil)) != digest:
-		return false, fmt.Errorf("%w: the content does not have the digest %s", ErrInvalid, digest)
+		return p, fmt.Errorf("%w: the content does not have the digest %s", ErrInvalid, digest)
 	}
 	err = readEntries(io.NewSectionReader(f, 0, size), func(h *tar.Header, _ io.Reader) error {
-		private = private || isPrivate(h)
+		p.add(h)
 		return nil
 	})
-	return private, err
+	return p, err
 }
 
 // Open returns this node's archive of a bundle.
@@ -209,37 +209,36 @@ func (s *Store) download(ctx context.Context, digest string) error {
 	return failure
 }
 
-// Extract creates a copy of a bundle at dest, unless dest exists. It reports whether the bundle has
-// entries that only their owner or group can use.
-func (s *Store) Extract(ctx context.Context, digest, dest string) (private bool, err error) {
+// Extract creates a copy of a bundle at dest, unless dest exists. Its entries get that time, unless it is zero.
+func (s *Store) Extract(ctx context.Context, digest, dest string, modified time.Time) (p Permissions, err error) {
 	if err := s.Fetch(ctx, digest); err != nil {
-		return false, err
+		return p, err
 	}
 
 	f, err := s.Open(digest)
 	if err != nil {
-		return false, err
+		return p, err
 	}
 	defer f.Close()
 
-	if private, err = verify(f, digest); errors.Is(err, ErrInvalid) { // the next attempt downloads it again
-		return false, errors.Join(err, os.Remove(f.Name()))
+	if p, err = verify(f, digest); errors.Is(err, ErrInvalid) { // the next attempt downloads it again
+		return p, errors.Join(err, os.Remove(f.Name()))
 	}
 	if _, statErr := os.Lstat(dest); err != nil || statErr == nil {
-		return private, err
+		return p, err
 	}
 
 	staging, err := os.MkdirTemp(filepath.Dir(dest), incomingPrefix)
 	if err != nil {
-		return false, err
+		return p, err
 	}
 	defer os.RemoveAll(staging)
 
-	if err := extract(f, staging); err != nil {
-		return false, err
+	if err := extract(f, staging, modified); err != nil {
+		return p, err
 	}
 
-	return private, os.Rename(filepath.Join(staging, rootName), dest)
+	return p, os.Rename(filepath.Join(staging, rootName), dest)
 }
 
 // Run keeps the store in line with the state until ctx is done.

@@ -98,6 +98,11 @@ type OwnedFile struct {
 	UnlessRoot bool
 
 	KeepModes bool // Mode is ignored, and Path may be a directory
+	// Kept has the entries that keep another owner, by their path below Path, which is itself ".". An entry still
+	// goes to the container's user if that user would lack some of Access. It needs KeepModes, and a caller that is
+	// root must have set these owners.
+	Kept   map[string]Ownership
+	Access Access
 }
 
 // AwaitSlot calls WaitForSlot, if it is set.
@@ -119,6 +124,10 @@ type Mount struct {
 	Volume bool // it is a volume even if ReadOnly is set
 	NoCopy bool // a new volume starts without the image's files
 	Copy   bool // it is no volume: Source exists and belongs to this container alone
+
+	// Owner and Mode override those of a new volume's root.
+	Owner appspec.Owner
+	Mode  int64
 }
 
 // Default limits of a container.

@@ -26,6 +26,8 @@ type serviceMounts struct {
 	host    []appspec.Mount
 	// toSeal has the targets of further files with secrets, and where the Compose file names them.
 	toSeal map[string][]string
+	// origins are those of the files, by target.
+	origins map[string]fileOrigin
 }
 
 func (m serviceMounts) setIn(d specDraft, line int) {
@@ -107,7 +109,7 @@ func (cr *converter) mountDirectory(dir *plannedDir, u *bindUse, m *serviceMount
 	case dir.as == "":
 		return
 	case dir.as == asVolume:
-		m.volumes = append(m.volumes, appspec.Volume{Name: dir.volume, Target: u.target, ReadOnly: u.readOnly, NoCopy: true})
+		m.volumes = append(m.volumes, cr.mountOfVolume(dir, u, u.target))
 	case u.files != nil:
 		m.files = append(m.files, u.files...)
 		for _, f := range u.files {
@@ -118,7 +120,7 @@ func (cr *converter) mountDirectory(dir *plannedDir, u *bindUse, m *serviceMount
 		cr.explain("its files are copied as they are now, and added to the image's files in that directory", u.at...)
 		return
 	default:
-		if err := cr.packDirectory(dir); err != nil {
+		if err := cr.packDirectory(dir, u.at); err != nil {
 			cr.addError(fmt.Sprintf("cannot send %s: %v", dir.name, err), u.at...)
 			return
 		}
@@ -139,19 +141,20 @@ func (cr *converter) mountDirectory(dir *plannedDir, u *bindUse, m *serviceMount
 			return covers && isInside(u.target, containerPath(v.Target))
 		})
 		if !hidden {
-			m.volumes = append(m.volumes, appspec.Volume{Name: cr.binds.dirs[p].volume, Target: target, ReadOnly: u.readOnly, NoCopy: true})
+			m.volumes = append(m.volumes, cr.mountOfVolume(cr.binds.dirs[p], u, target))
 		}
 	}
 }
 
 // packDirectory leaves out .git, which changes when no file does.
-func (cr *converter) packDirectory(dir *plannedDir) (err error) {
+func (cr *converter) packDirectory(dir *plannedDir, at []string) (err error) {
 	if dir.digest != "" {
 		return nil
 	}
 	archive, volumes := bundles.EmptyDirectory(), cr.volumesIn(dir)
 	if !dir.content.missing {
-		archive, err = bundles.Pack(dir.path, func(p string) bool { return filepath.Base(p) == ".git" || slices.Contains(volumes, p) })
+		skip := func(p string) bool { return filepath.Base(p) == ".git" || slices.Contains(volumes, p) }
+		archive, err = cr.pack(dir.path, skip, at)
 	}
 	if err == nil {
 		dir.digest = cr.addBundle(archive)
@@ -173,6 +176,7 @@ func (cr *converter) mountFile(s types.ServiceConfig, v types.ServiceVolumeConfi
 	keepsForm := !cr.upgraded() || (runsWithFile && cr.keepsEarlierDefaults(s.Name))
 	chosen := v.Extensions["x-orch"]
 	file, problem := cr.readSmallFile(v.Source, target)
+	m.origins[target] = originOfFile(v.Source, at)
 
 	hasVariables := cr.isEnvFile(v.Source) || cr.isEnvFile(target)
 	if hasVariables {
@@ -200,7 +204,7 @@ func (cr *converter) mountFile(s types.ServiceConfig, v types.ServiceVolumeConfi
 			"move it into a directory and mount that (%s), or append ':ro' if it is only read",
 			filepath.Base(v.Source), recreateAdvice), at...)
 	default:
-		archive, err := bundles.Pack(v.Source, nil)
+		archive, err := cr.pack(v.Source, nil, at)
 		if err != nil {
 			cr.addError(describePackError(v.Source, err), at...)
 			return
@@ -213,6 +217,8 @@ func (cr *converter) mountFile(s types.ServiceConfig, v types.ServiceVolumeConfi
 		}
 		if hasVariables && chosen == nil {
 			cr.addNote(tooLargeToSeal(file), at...)
+		} else if problem == "" && chosen == nil && keyFileRE.MatchString(filepath.Base(v.Source)) {
+			cr.addNote("a writable copy is stored unencrypted: append ':ro' to have this key sealed", at...)
 		}
 	}
 }
@@ -271,15 +277,8 @@ func (cr *converter) moveFilesToBundles(m *serviceMounts, at ...string) {
 			}
 		}
 
-		f, mode := m.files[largest], fs.FileMode(0o444)
-		if f.Mode != "" {
-			mode = f.Mode.Perm()
-		} else if f.Executable {
-			mode = 0o555
-		}
-
-		content, _ := f.Bytes() // FileOf has encoded it
-		archive, err := bundles.PackFile(content, mode)
+		f := m.files[largest]
+		archive, err := packFile(f)
 		if err != nil {
 			cr.addError(describePackError(f.Target, err), at...)
 		}

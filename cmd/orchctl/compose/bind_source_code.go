@@ -100,6 +100,7 @@ func (cr *converter) supplyIgnoredFiles(dir *plannedDir, u *bindUse, m *serviceM
 		if (secret || settingsFileRE.MatchString(e.Name())) && !cr.keepsEarlierDefaults(u.service.Name) && len(sent) < maxSuppliedFiles {
 			if f, problem := cr.readSmallFile(file, target); problem == "" {
 				f.Secret = true
+				m.origins[target] = originOfFile(file, u.at)
 				m.files, sent = append(m.files, f), append(sent, name)
 				return nil
 			}

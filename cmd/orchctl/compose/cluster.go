@@ -60,7 +60,7 @@ func (cr *converter) hasProjects() bool {
 // that path. If not, it notes that, and the caller converts the key as 1.0.0 did, so that the file still applies.
 // A key in x-orch is not derived, and the cluster refuses it.
 func (cr *converter) mayDeriveSafeDefault(at ...string) bool {
-	if cmp.Or(cr.cluster.Level, fsm.NewestLevel) >= fsm.SafeDefaultsLevel {
+	if cr.hasSafeDefaults() {
 		return true
 	}
 	cr.addNote("not in full effect yet: "+applyAfterUpgrade, at...)

@@ -179,7 +179,7 @@ services:
 		Resources: appspec.Resources{MemoryMiB: 64, CPUs: appspec.Unlimited, Pids: defaultPids}, Files: []appspec.File{
 			{Target: "/etc/app.yml", Content: "a: 1\n", Executable: true, Mode: "0555"}, {Target: "/inline", Content: "of demo"},
 			{Target: "/run/secrets/pass", Content: "hunter2", Secret: true},
-			{Target: "/run/secrets/server.key", Content: "k", Secret: true},
+			{Target: "/run/secrets/server.key", Content: "k", Secret: true, Mode: "0600"},
 		},
 		MaxBody: appspec.Unlimited, Timeout: appspec.Duration(responseTimeout), ExposeInternal: true, ImageTmp: true, AllowSetuid: true,
 		TmpfsOptions: map[string]string{"/run": "rw"},

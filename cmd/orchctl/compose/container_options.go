@@ -67,13 +67,8 @@ func numericRoot(user string) string {
 	return strings.Join(names, ":")
 }
 
-// fileMode converts the mode of a config or secret. A mode meant for another owner could make the
-// file unreadable for the service, so it is ignored.
+// fileMode converts the mode of a config or secret.
 func (cr *converter) fileMode(ref types.FileReferenceConfig, at ...string) appspec.FileMode {
-	if ref.UID != "" || ref.GID != "" {
-		cr.addNote("uid, gid and mode are ignored: files belong to the service's user; set user instead, and remove uid and gid", at...)
-		return ""
-	}
 	if ref.Mode == nil {
 		return ""
 	}

@@ -33,15 +33,13 @@ secrets: {key: {file: ./key}}
 	if !maps.Equal(db.Ulimits, want) {
 		t.Errorf("ulimits = %v, want %v", db.Ulimits, want)
 	}
-	for i, want := range []appspec.FileMode{"0440", "", ""} {
+	for i, want := range []appspec.FileMode{"0440", "0400", "0600"} {
 		if got := db.Files[i].Mode; got != want {
 			t.Errorf("mode of %s = %q, want %q", db.Files[i].Target, got, want)
 		}
 	}
-	for _, note := range []string{":8: services.db.ulimits.rtprio: ignored", ":11: services.db.secrets[1]: uid, gid and mode are ignored"} {
-		if !strings.Contains(strings.Join(p.Notes, "\n"), note) {
-			t.Errorf("no note %q in %q", note, p.Notes)
-		}
+	if note := ":8: services.db.ulimits.rtprio: ignored"; !strings.Contains(strings.Join(p.Notes, "\n"), note) {
+		t.Errorf("no note %q in %q", note, p.Notes)
 	}
 	plain, _ := mustConvertWeb(t, Cluster{Level: appspec.ContainerOptionsLevel - 1}, "init: false")
 	if level, key := fsm.RequiredLevel(fsm.PutService{Spec: plain}); level >= appspec.ContainerOptionsLevel {

@@ -14,7 +14,7 @@ import (
 
 // convertMounts converts the volumes, tmpfs mounts, configs and secrets of a service.
 func (cr *converter) convertMounts(s types.ServiceConfig, d specDraft) {
-	m := serviceMounts{toSeal: map[string][]string{}}
+	m := serviceMounts{toSeal: map[string][]string{}, origins: map[string]fileOrigin{}}
 	line := func(key string) int { return cr.lines.lineOf("services", s.Name, key) }
 	for i, v := range s.Volumes {
 		at := []string{"services", s.Name, "volumes", strconv.Itoa(i)}
@@ -44,6 +44,7 @@ func (cr *converter) convertMounts(s types.ServiceConfig, d specDraft) {
 		at := []string{"services", s.Name, "configs", strconv.Itoa(i)}
 		if f, ok := cr.convertFileObject(from, cmp.Or(c.Target, c.Source), types.FileReferenceConfig(c), at...); ok {
 			m.files = append(m.files, f)
+			cr.recordFileObject(s, &m, from, types.FileReferenceConfig(c), at)
 			if cr.isSecretConfig(from) {
 				m.toSeal[f.Target] = at
 			}
@@ -52,8 +53,8 @@ func (cr *converter) convertMounts(s types.ServiceConfig, d specDraft) {
 
 	for i, c := range s.Secrets {
 		from := types.FileObjectConfig(cr.project.Secrets[c.Source])
-		f, ok := cr.convertFileObject(from, path.Join("/run/secrets", cmp.Or(c.Target, c.Source)), types.FileReferenceConfig(c), "services",
-			s.Name, "secrets", strconv.Itoa(i))
+		at := []string{"services", s.Name, "secrets", strconv.Itoa(i)}
+		f, ok := cr.convertFileObject(from, path.Join("/run/secrets", cmp.Or(c.Target, c.Source)), types.FileReferenceConfig(c), at...)
 		if path.IsAbs(c.Target) {
 			f.Target = containerPath(c.Target)
 		}
@@ -61,11 +62,14 @@ func (cr *converter) convertMounts(s types.ServiceConfig, d specDraft) {
 		f.Secret = true
 		if ok {
 			m.files = append(m.files, f)
+			cr.recordFileObject(s, &m, from, types.FileReferenceConfig(c), at)
 		}
 	}
 
 	cr.sealFiles(s, &m)
+	cr.keepFileOwners(s, &m)
 	cr.moveFilesToBundles(&m, "services", s.Name)
+	cr.sealPrivateFiles(s, &m)
 	m.setIn(d, line("volumes"))
 }
 
@@ -93,6 +97,9 @@ func (cr *converter) convertFileObject(from types.FileObjectConfig, target strin
 	}
 
 	f := appspec.FileOf(containerPath(target), content)
-	f.Executable, f.Mode = ref.Mode != nil && *ref.Mode&0o111 != 0, cr.fileMode(ref, at...)
+	f.Executable = ref.Mode != nil && *ref.Mode&0o111 != 0
+	if ref.UID == "" && ref.GID == "" { // a mode that is meant for another owner is only set with that owner
+		f.Mode = cr.fileMode(ref, at...)
+	}
 	return f, true
 }

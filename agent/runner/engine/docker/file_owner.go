@@ -11,7 +11,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"github.com/docker/docker/api/types/container"
 	"github.com/docker/docker/api/types/mount"
@@ -24,9 +23,9 @@ import (
 // change an owner.
 func (d *Engine) chownFiles(ctx context.Context, p containerPlan) error {
 	name := cmp.Or(p.User, p.image.user, "0")
-	hasMode := slices.ContainsFunc(p.OwnedFiles, func(f engine.OwnedFile) bool { return !f.UnlessRoot })
 	isRoot := name == "0" || name == "root"
-	if len(p.OwnedFiles) == 0 || (isRoot && !hasMode) {
+	needsHelper := func(f engine.OwnedFile) bool { return !isRoot || !f.UnlessRoot || !p.hasOwnersForRoot(f) }
+	if !slices.ContainsFunc(p.OwnedFiles, needsHelper) {
 		return nil
 	}
 
@@ -36,7 +35,7 @@ func (d *Engine) chownFiles(ctx context.Context, p containerPlan) error {
 	// Nothing is staged, but withStaging removes the helpers that a crash has left.
 	err := d.withStaging(ctx, filepath.Dir(dir), func(staged string) error {
 		return d.withHelper(ctx, p.image, staged, mounts, func(id string) error {
-			uid, gid, err := d.lookUpUser(ctx, id, name)
+			user, err := d.containerUser(ctx, id, p)
 			if err != nil {
 				return err
 			}
@@ -48,7 +47,7 @@ func (d *Engine) chownFiles(ctx context.Context, p containerPlan) error {
 			}
 			defer archive.Close()
 
-			if err := errors.Join(os.Remove(archive.Name()), archiveFiles(archive, p.OwnedFiles, uid, gid)); err != nil {
+			if err := errors.Join(os.Remove(archive.Name()), archiveFiles(archive, p.OwnedFiles, user)); err != nil {
 				return err
 			}
 
@@ -63,32 +62,65 @@ func (d *Engine) chownFiles(ctx context.Context, p containerPlan) error {
 	return nil
 }
 
-// archiveFiles writes a tar archive that replaces the files with copies of that owner.
-func archiveFiles(archive io.Writer, files []engine.OwnedFile, uid, gid int) error {
+// hasOwnersForRoot reports whether a copy already has the owners that it needs in a container of root.
+func (p containerPlan) hasOwnersForRoot(f engine.OwnedFile) bool {
+	for _, kept := range f.Kept {
+		if os.Geteuid() != 0 || !p.hasPrivileges() || kept.Mode&engine.Setgid != 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// hasPrivileges reports whether root in the container can use the files of other users.
+func (p containerPlan) hasPrivileges() bool {
+	return slices.Contains(p.Capabilities, "DAC_OVERRIDE") || slices.Contains(p.Capabilities, "SETUID")
+}
+
+// containerUser resolves the user that a container starts as, in the account files of a helper.
+func (d *Engine) containerUser(ctx context.Context, helper string, p containerPlan) (engine.User, error) {
+	user, err := d.lookUpUser(ctx, helper, cmp.Or(p.User, p.image.user, "0"), p.Groups)
+	user.Privileged = user.UID == 0 && p.hasPrivileges()
+	return user, err
+}
+
+// archiveFiles writes a tar archive that replaces the files with copies that have their owners.
+func archiveFiles(archive io.Writer, files []engine.OwnedFile, user engine.User) error {
 	w := tar.NewWriter(archive)
 	for _, f := range files {
-		if f.UnlessRoot && uid == 0 {
+		if f.UnlessRoot && user.UID == 0 && len(f.Kept) == 0 {
 			continue
 		}
 
+		add := archiveFile
 		if f.KeepModes {
-			if err := archiveCopy(w, f.Path, uid, gid); err != nil {
-				return err
-			}
-			continue
+			add = archiveCopy
 		}
-
-		content, err := os.ReadFile(f.Path)
-		if err != nil {
+		if err := add(w, f, user); err != nil {
 			return err
-		}
-
-		err = w.WriteHeader(&tar.Header{Name: filepath.Base(f.Path), Mode: int64(f.Mode), Uid: uid, Gid: gid,
-			Size: int64(len(content)), ModTime: time.Now()})
-		if _, werr := w.Write(content); err != nil || werr != nil {
-			return errors.Join(err, werr)
 		}
 	}
 
 	return w.Close()
+}
+
+// archiveFile adds the entry that gives a file to the user, with its Mode.
+func archiveFile(w *tar.Writer, f engine.OwnedFile, user engine.User) error {
+	info, err := os.Stat(f.Path)
+	if err != nil {
+		return err
+	}
+	content, err := os.ReadFile(f.Path)
+	if err != nil {
+		return err
+	}
+
+	err = w.WriteHeader(&tar.Header{Name: filepath.Base(f.Path), Mode: int64(f.Mode), Uid: user.UID, Gid: user.GID,
+		Size: int64(len(content)), ModTime: info.ModTime()})
+	if err != nil {
+		return err
+	}
+
+	_, err = w.Write(content)
+	return err
 }

@@ -43,7 +43,10 @@ func makeMountPoint(dir, name string, isFile bool) {
 	}
 }
 
-// startsEmpty reports whether the new volume at target is created without the image's files.
-func (l volumeLayout) startsEmpty(target string) bool {
-	return slices.ContainsFunc(l.mounts, func(m engine.Mount) bool { return m.NoCopy && m.Target == target })
+// mountAt returns the mount at target, or the zero value.
+func (l volumeLayout) mountAt(target string) engine.Mount {
+	if i := slices.IndexFunc(l.mounts, func(m engine.Mount) bool { return m.Target == target }); i >= 0 {
+		return l.mounts[i]
+	}
+	return engine.Mount{}
 }

@@ -143,10 +143,11 @@ func (d *Engine) seedVolume(ctx context.Context, p containerPlan, target, parent
 		// Docker populates volumes but not bind mounts, so this is a volume that binds the directory.
 		bound := &mount.Driver{Name: "local", Options: map[string]string{"type": "none", "o": "bind", "device": staged}}
 		mounts := []mount.Mount{
-			{Type: mount.TypeVolume, Target: target, VolumeOptions: &mount.VolumeOptions{DriverConfig: bound, NoCopy: p.layout.startsEmpty(target)}},
+			{Type: mount.TypeVolume, Target: target, VolumeOptions: &mount.VolumeOptions{DriverConfig: bound, NoCopy: p.layout.mountAt(target).NoCopy}},
 			{Type: mount.TypeBind, Source: staged, Target: helperMount},
 		}
-		if err := d.withHelper(ctx, p.image, staged, mounts, func(id string) error { return d.setOwner(ctx, id, staged, p) }); err != nil {
+		setOwner := func(id string) error { return d.setOwner(ctx, id, staged, p, p.layout.mountAt(target)) }
+		if err := d.withHelper(ctx, p.image, staged, mounts, setOwner); err != nil {
 			return err
 		}
 
@@ -163,55 +164,95 @@ func (d *Engine) seedVolume(ctx context.Context, p containerPlan, target, parent
 }
 
 // setOwner assigns the root of a new volume to the spec's user. If the image lacks the path, it
-// goes to the user that the container runs as, with Docker's mode 0755.
-func (d *Engine) setOwner(ctx context.Context, helper, staged string, p containerPlan) error {
+// goes to the user that the container runs as, with Docker's mode 0755. The mount may override both.
+func (d *Engine) setOwner(ctx context.Context, helper, staged string, p containerPlan, m engine.Mount) error {
 	info, err := os.Stat(staged)
 	if err != nil {
 		return err
 	}
 
-	uid, gid, numeric := engine.NumericUser(p.User)
-	mode := int64(info.Sys().(*syscall.Stat_t).Mode&0o7777 | 0o700)
-	if info.Mode() == untouchedMode {
-		mode = 0o755
-	} else if p.User == "" {
+	stat := info.Sys().(*syscall.Stat_t)
+	root := engine.Ownership{UID: int(stat.Uid), GID: int(stat.Gid), Mode: int64(stat.Mode&0o7777 | 0o700)}
+	isFromImage := info.Mode() != untouchedMode
+	isDeclared := m.Owner != "" || m.Mode != 0
+	if !isFromImage {
+		root.Mode = 0o755
+	}
+
+	if !isFromImage || p.User != "" {
+		if root.UID, root.GID, err = d.defaultOwner(ctx, helper, p); err != nil {
+			return err
+		}
+	} else if !isDeclared {
 		return nil
 	}
 
-	if name := cmp.Or(p.User, p.image.user); !numeric && name != "" {
-		if uid, gid, err = d.lookUpUser(ctx, helper, name); err != nil {
+	if isDeclared {
+		user, err := d.containerUser(ctx, helper, p)
+		if err != nil {
 			return err
 		}
+		root = admitToVolume(engine.OwnershipOf(m.Owner, m.Mode).Or(root), user, m.Access())
 	}
 
 	var archive bytes.Buffer
 	w := tar.NewWriter(&archive)
-	header := &tar.Header{Typeflag: tar.TypeDir, Name: helperMount[1:], Mode: mode, Uid: uid, Gid: gid, ModTime: info.ModTime()}
+	header := &tar.Header{Typeflag: tar.TypeDir, Name: helperMount[1:], Mode: root.Mode, Uid: root.UID, Gid: root.GID,
+		ModTime: info.ModTime()}
 	if err := errors.Join(w.WriteHeader(header), w.Close()); err != nil {
 		return err
 	}
 	if err := d.api().CopyToContainer(ctx, helper, "/", &archive, container.CopyToContainerOptions{}); err != nil {
-		return fmt.Errorf("set owner %d:%d: %w", uid, gid, classify(err))
+		return fmt.Errorf("set owner %d:%d: %w", root.UID, root.GID, classify(err))
 	}
 
 	return nil
 }
 
-// lookUpUser resolves USER or USER:GROUP in a container's own account files, as Docker does.
-func (d *Engine) lookUpUser(ctx context.Context, id, name string) (uid, gid int, err error) {
+// defaultOwner returns the IDs of the container's user for a new volume.
+func (d *Engine) defaultOwner(ctx context.Context, helper string, p containerPlan) (uid, gid int, err error) {
+	uid, gid, numeric := engine.NumericUser(p.User)
+	name := cmp.Or(p.User, p.image.user)
+	if numeric || name == "" {
+		return uid, gid, nil
+	}
+
+	found, err := d.lookUpUser(ctx, helper, name, nil)
+	return found.UID, found.GID, err
+}
+
+// admitToVolume gives the root of a volume to a user who would be locked out of it. Another service may run as
+// the former owner, which keeps its access through the group.
+func admitToVolume(root engine.Ownership, user engine.User, access engine.Access) engine.Ownership {
+	if !user.IsLockedOut(root, access) {
+		return root
+	}
+
+	if root.UID != 0 {
+		root.Mode |= 0o070
+	}
+	root.UID = user.UID
+	return root
+}
+
+// lookUpUser resolves USER or USER:GROUP, and further groups, in a container's own account files, as Docker does.
+func (d *Engine) lookUpUser(ctx context.Context, id, name string, groups []string) (engine.User, error) {
 	passwd, err := d.readFile(ctx, id, "/etc/passwd")
 	if err != nil {
-		return 0, 0, err
+		return engine.User{}, err
 	}
 	group, err := d.readFile(ctx, id, "/etc/group")
 	if err != nil {
-		return 0, 0, err
+		return engine.User{}, err
 	}
+
 	found, err := user.GetExecUser(name, nil, bytes.NewReader(passwd), bytes.NewReader(group))
 	if err != nil {
-		return 0, 0, explainUserError(err)
+		return engine.User{}, explainUserError(err)
 	}
-	return found.Uid, found.Gid, nil
+
+	added, _ := user.GetAdditionalGroups(groups, bytes.NewReader(group)) // the start reports an unknown group
+	return engine.User{UID: found.Uid, GID: found.Gid, Groups: append(found.Sgids, added...)}, nil
 }
 
 // readFile returns a file of a container. A missing file is empty.
