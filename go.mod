@@ -35,6 +35,7 @@ require (
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1
 	github.com/jackc/pgx/v5 v5.14.1
 	github.com/klauspost/compress v1.21.1
+	github.com/mattn/go-shellwords v1.0.12 // as in compose-go; later releases split some commands differently
 	github.com/miekg/dns v1.1.76
 	github.com/moby/patternmatcher v0.6.1
 	github.com/moby/sys/user v0.5.1
@@ -120,7 +121,6 @@ require (
 	github.com/jackc/puddle/v2 v2.2.4 // indirect
 	github.com/mattn/go-colorable v0.1.12 // indirect
 	github.com/mattn/go-isatty v0.0.24 // indirect
-	github.com/mattn/go-shellwords v1.0.12 // indirect
 	github.com/mdlayher/genetlink v1.3.2 // indirect
 	github.com/mdlayher/netlink v1.9.0 // indirect
 	github.com/mdlayher/socket v0.5.1 // indirect

@@ -202,7 +202,8 @@ func (n *Node) wireContainers(eng containerEngine) {
 		Propose: m.Proposer.Propose, Logger: n.log,
 	}
 	n.previews = routing.NewPreviewReporter(routing.PreviewConfig{Node: cfg.NodeID, View: m.Views.View, Subscribe: m.Views.Subscribe, Propose: m.Proposer.Propose, Logger: n.log})
-	n.exec = &exec.Service{Self: cfg.NodeID, Identity: m.Identity, Views: m.Views, Peers: m.Peers, Engine: eng, Runner: n.runner, Previews: n.previews}
+	n.exec = &exec.Service{Self: cfg.NodeID, Identity: m.Identity, Views: m.Views, Peers: m.Peers, Engine: eng,
+		Runner: n.runner, Previews: n.previews, Propose: m.Proposer.Propose}
 	n.control = control.New(control.Config{
 		Node: cfg.NodeID, Stable: m.Timings.Stable, Interval: healthCheckInterval, Now: m.Clock.Now, Jitter: rand.Float64,
 		CheckFrom: m.Peers.CheckFrom, GossipKey: m.Keyring.NewGossipKey, Issuer: n.certificates, Logger: cfg.Logger, Registry: cfg.Registry,

@@ -279,6 +279,7 @@ func samples() map[string]Command {
 	maps.Copy(all, specMarksSamples())
 	maps.Copy(all, alertSamples())
 	maps.Copy(all, updateOrderSamples())
+	maps.Copy(all, runSamples())
 	maps.Copy(all, readBackSamples())
 	maps.Copy(all, causeSamples())
 	maps.Copy(all, mountOwnerSamples())

@@ -255,6 +255,7 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 	snapshots["snapshot-level-22-first-response"] = firstResponseSnapshot()
 	snapshots["snapshot-level-23-regression"] = regressionSnapshot()
 	snapshots["snapshot-level-23-update-order"] = updateOrderSnapshot()
+	snapshots["snapshot-level-23-run"] = runSnapshot()
 	snapshots["snapshot-level-18-public-api"] = publicAPISnapshot()
 	snapshots["snapshot-level-23-mount-owners"] = mountOwnerSnapshot()
 	snapshots["snapshot-level-19-check-trial"] = checkTrialSnapshot()

@@ -220,6 +220,9 @@ func TestRequiredLevel(t *testing.T) {
 		if _, hasOwners := mountOwnerSamples()[name]; hasOwners {
 			want.level, want.key = 23, key
 		}
+		if _, ofRun := runSamples()[name]; ofRun {
+			want.level, want.key = 23, key
+		}
 		if _, denies := denySamples()[name]; denies {
 			want.level, want.key = 22, "spec.deny"
 		}

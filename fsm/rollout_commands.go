@@ -76,6 +76,7 @@ func (p PutService) marksAfter(last Revision) appspec.SpecMarks {
 		marks = cmp.Or(marks, last.Marks)
 	}
 	marks.SafeDefaults = p.Marks.SafeDefaults || last.Marks.SafeDefaults
+	marks.ForRun = p.Marks.ForRun
 	return marks
 }
 
@@ -239,6 +240,7 @@ func (d *draft) rollBack(s *Service, b RollBack, to Revision) {
 	}
 
 	marks := to.Marks.WithLasting(newest.Marks)
+	marks.ForRun = newest.Marks.ForRun
 	d.addRevision(s, Revision{Number: newest.Number + 1, Build: build, BeforeFrom: beforeFrom, Spec: spec,
 		Marks: marks, ImageID: to.ImageID, Fingerprint: to.Fingerprint, Digest: to.Digest,
 		By: truncate(b.By), Why: d.truncateReason(b.Reason), From: b.To})

@@ -222,7 +222,7 @@ func TestRevisionsAreBounded(t *testing.T) {
 
 // A change to any field of a spec replaces the containers, unless the field is listed here.
 func TestSameContainers(t *testing.T) {
-	inPlace := []string{"Ready", "Pull", "PortBase", "Hosts", "Routes", "Scale", "Rollout", "Turn", "Uncounted", "ExposeInternal", "DebugHeaders", "StripPrefix", "Private", "PublicPort", "Ports", "Aliases", "SharedWith", "Nodes", "Project", "Headers", "Redirect", "Page", "Before", "BeforeTimeout", "Jobs", "Restart", "DependsOn", "MaxBody", "Timeout", "Drain", "Grace", "Source"}
+	inPlace := []string{"Ready", "Pull", "PortBase", "Hosts", "Routes", "Scale", "Rollout", "Turn", "Uncounted", "ExposeInternal", "DebugHeaders", "StripPrefix", "Private", "PublicPort", "Ports", "Aliases", "SharedWith", "Nodes", "Project", "Headers", "Redirect", "Page", "Before", "BeforeTimeout", "TaskEntrypoint", "Jobs", "Restart", "DependsOn", "MaxBody", "Timeout", "Drain", "Grace", "Source"}
 	inPlace = append(inPlace, "Compress", "Sticky", "Allow", "BasicAuth", "RateLimit", "Alert", "KeepAlive", "MaxInFlight")
 	inPlace = append(inPlace, "Deny")
 	base := samples()["05-put-service-level-7"].(PutService).Spec
@@ -243,6 +243,7 @@ func TestSameContainers(t *testing.T) {
 	base.Ready, base.Alert, base.EnvSet = &appspec.Probe{Path: "/primary"}, alertSpec().Alert, sampleEnvSet()
 	base.KeepAlive, base.MaxInFlight = new(false), 8
 	base.Deny = sampleDenyRules()
+	base.TaskEntrypoint = []string{"/entry"}
 	traffic := trafficLevelSpec()
 	base.Compress, base.Sticky, base.Allow, base.BasicAuth, base.RateLimit = true, true, traffic.Allow, traffic.BasicAuth, traffic.RateLimit
 	base.ExtraHosts, base.DNSSearch, base.GroupAdd = []string{"ldap:10.0.0.7"}, []string{"corp.example"}, []string{"video"}

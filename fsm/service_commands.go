@@ -99,6 +99,9 @@ func (p PutService) apply(d *draft) (any, error) {
 	}
 
 	var err error
+	if p.Marks.ForRun, err = p.storesForRun(old); err != nil {
+		return nil, err
+	}
 	if p.Spec.EnvSet, err = d.takeEnvSet(p, old); err != nil {
 		return nil, err
 	}
@@ -107,7 +110,7 @@ func (p PutService) apply(d *draft) (any, error) {
 	}
 
 	sv, _ := d.Service(p.Spec.Name)
-	if sv.Index != d.index {
+	if sv.Index != d.index || sv.IsOnlyForRun() {
 		d.recordNoChange(p.Spec, p.Deployment)
 		return nil, nil
 	}
@@ -125,6 +128,10 @@ func (p PutService) apply(d *draft) (any, error) {
 }
 
 func (p PutService) put(d *draft) (any, error) {
+	if p.Marks.ForRun {
+		p.Stopped, p.StartPending = true, true
+	}
+
 	i, ok := findService(d.Services, p.Spec.Name)
 	if !ok {
 		if err := d.CheckConflicts(p); err != nil {
@@ -157,7 +164,8 @@ func (p PutService) put(d *draft) (any, error) {
 	old := d.Services[i]
 	same := appspec.SameSpec(old.Spec, p.Spec) && !old.Newest().Retagged(p.Spec, p.image()) && (p.Restart == "" || old.hasRestart(p.Restart))
 	reruns := old.AwaitsRerun() && p.Restart == "" // an unchanged spec with Restart is a repeated request
-	same = same && !d.StoppedByRollback(old) && !reruns
+	becomesDeployed := !p.Marks.ForRun && (old.IsOnlyForRun() || d.StoppedByRollback(old))
+	same = same && !becomesDeployed && !reruns
 	if p.IfAbsent {
 		return nil, nil
 	}
@@ -245,6 +253,10 @@ func (ss StopService) apply(d *draft) (any, error) {
 }
 
 func (ss StopService) stopOrStart(d *draft) (any, error) {
+	if sv, _ := d.Service(ss.Service); sv.IsOnlyForRun() {
+		return nil, nil
+	}
+
 	wasPending := d.clearStartPending(ss.Service)
 	if ss.IfPending && !wasPending {
 		return nil, nil

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"net/url"
+	"path"
+	"slices"
 	"strings"
 
 	"github.com/coder/websocket"
@@ -16,8 +18,8 @@ import (
 type ExecRequest struct {
 	Service  string   `json:"service"`
 	Number   int      `json:"number,omitempty"` // 0 selects any healthy container
-	Command  []string `json:"command"`
-	User     string   `json:"user,omitempty"` // USER[:GROUP]; empty for the container's
+	Command  []string `json:"command"`          // with Own, empty for the service's
+	User     string   `json:"user,omitempty"`   // USER[:GROUP]; empty for the container's
 	Terminal bool     `json:"terminal,omitempty"`
 	Input    bool     `json:"input,omitempty"` // the client will send standard input
 	Size     ExecSize `json:"size,omitzero"`
@@ -27,6 +29,25 @@ type ExecRequest struct {
 	Own bool `json:"-"`
 	// Revision is the revision that a one-off container runs; 0 selects that of an existing container.
 	Revision uint64 `json:"revision,omitempty"`
+	// NoEntrypoint runs Command in a one-off container as it is. A node of 1.0.0 always does.
+	NoEntrypoint bool `json:"no_entrypoint,omitempty"`
+
+	// Env, as NAME=VALUE, and WorkingDir override the container's. The values may be secrets, and are never logged.
+	Env        []string `json:"env,omitempty"`
+	WorkingDir string   `json:"working_dir,omitempty"`
+}
+
+// firstMessage returns the request under a key that only nodes know which can do all that it asks for.
+func (r ExecRequest) firstMessage() ExecMessage {
+	switch {
+	case len(r.Env) > 0 || r.WorkingDir != "" || len(r.Command) == 0:
+		return ExecMessage{OrderWith: &r}
+	case r.Revision != 0:
+		return ExecMessage{OrderAt: &r}
+	case r.User != "":
+		return ExecMessage{OrderAs: &r}
+	}
+	return ExecMessage{Order: &r}
 }
 
 func (r ExecRequest) route() string {
@@ -56,10 +77,13 @@ type ExecMessage struct {
 	OrderAs *ExecRequest `json:"order_as,omitempty"`
 	// OrderAt replaces both if it names a revision.
 	OrderAt *ExecRequest `json:"order_at,omitempty"`
-	Size    *ExecSize    `json:"size,omitempty"`
-	End     bool         `json:"end,omitempty"`   // end of input
-	Code    *int         `json:"code,omitempty"`  // last message: the exit code
-	Error   *Error       `json:"error,omitempty"` // last message: the command could not be run
+	// OrderWith replaces all three if it has variables, a working directory or no command.
+	OrderWith *ExecRequest `json:"order_with,omitempty"`
+
+	Size  *ExecSize `json:"size,omitempty"`
+	End   bool      `json:"end,omitempty"`   // end of input
+	Code  *int      `json:"code,omitempty"`  // last message: the exit code
+	Error *Error    `json:"error,omitempty"` // last message: the command could not be run
 }
 
 const (
@@ -153,12 +177,7 @@ func (c *Client) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (
 	out := NewExecWriter(ctx, conn)
 	o.Input = streams.In != nil
 
-	first := ExecMessage{Order: &o}
-	if o.Revision != 0 {
-		first = ExecMessage{OrderAt: &o}
-	} else if o.User != "" {
-		first = ExecMessage{OrderAs: &o}
-	}
+	first := o.firstMessage()
 	if err := out.Send(first); err != nil {
 		return 0, err
 	}
@@ -189,6 +208,10 @@ func (c *Client) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (
 		kind, b, err := conn.Read(ctx)
 		if cause := context.Cause(ctx); err != nil && errors.Is(cause, errInputUnreadable) {
 			return 0, cause
+		}
+		if first.OrderWith != nil && websocket.CloseStatus(err) == websocket.StatusPolicyViolation {
+			return 0, BadRequestf("nothing was run, because %s has an earlier release: "+
+				"upgrade it, or give a command and omit -e and -w", c.name)
 		}
 		if err != nil {
 			return 0, fmt.Errorf("%w from %s: the connection to the command was lost: %w", ErrUnreachable, c.name, err)
@@ -221,17 +244,29 @@ func (c *Client) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (
 // Check validates the request.
 func (r ExecRequest) Check() error {
 	size := 0
-	for _, word := range r.Command {
+	for _, word := range slices.Concat(r.Command, r.Env) {
 		size += len(word) + 1
 	}
+
+	for i, variable := range r.Env {
+		if strings.Index(variable, "=") < 1 || strings.Contains(variable, "\x00") {
+			return BadRequestf("variable number %d is invalid: expected NAME=VALUE", i+1) // its text may be a secret
+		}
+	}
+
+	lacksProgram := len(r.Command) == 0 || r.Command[0] == ""
+	runsServiceCommand := r.Own && len(r.Command) == 0 && !r.NoEntrypoint
 	switch {
-	case len(r.Command) == 0 || r.Command[0] == "":
-		return BadRequestf("no command given: name a program, for example 'orchctl %s %s -- ls /'",
+	case r.WorkingDir != "" && !path.IsAbs(r.WorkingDir):
+		return BadRequestf("working directory %q: expected an absolute path, such as /app", r.WorkingDir)
+	case lacksProgram && !runsServiceCommand:
+		return BadRequestf("no command given: name a program, for example 'orchctl %s %s ls /'",
 			strings.TrimPrefix(r.route(), "/v1/"), r.Service)
 	case r.Revision != 0 && !r.Own:
 		return BadRequestf("revision %d needs a new container: use 'orchctl run'", r.Revision)
 	case size > maxArgumentBytes:
-		return BadRequestf("the command is %d bytes long, and the limit is %d: pass the rest on standard input", size, maxArgumentBytes)
+		return BadRequestf("the command and its variables are %d bytes long, and the limit is %d: "+
+			"pass the rest on standard input", size, maxArgumentBytes)
 	}
 	return nil
 }

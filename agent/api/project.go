@@ -44,6 +44,8 @@ type ProjectService struct {
 	DependsOn  []string `json:"depends_on,omitempty"` // names in the cluster
 	SharedWith []string `json:"shared_with,omitempty"`
 	Removing   bool     `json:"removing,omitempty"`
+	// OnlyForRun is set if 'orchctl run' has stored it, and no apply has deployed it.
+	OnlyForRun bool `json:"only_for_run,omitempty"`
 	// Unmoved counts its containers that have yet to join the network of an isolated project.
 	Unmoved int `json:"unmoved,omitempty"`
 	// StopsFirst is set if it is down while a container is replaced.

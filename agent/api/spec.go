@@ -106,6 +106,9 @@ func encodeSource(q url.Values, spec appspec.Spec) {
 	if mounts := spec.Source.Marks.UnsavedMounts; mounts != "" {
 		q.Set("mark_unsaved_mounts", string(mounts))
 	}
+	if spec.Source.Marks.ForRun {
+		q.Set("mark_for_run", "1")
+	}
 }
 
 // DecodeSource reads the source of a spec from a request's query.
@@ -119,6 +122,7 @@ func DecodeSource(q url.Values) appspec.SpecSource {
 			Compose: q.Get("mark_compose") == "1", GuessedCheck: q.Get("mark_guessed_check") == "1",
 			AllowsWorker: q.Get("mark_allows_worker") == "1", SafeDefaults: q.Get("mark_safe_defaults") == "1",
 			UnsavedMounts: appspec.UnsavedMounts(q.Get("mark_unsaved_mounts")),
+			ForRun:        q.Get("mark_for_run") == "1",
 		},
 	}
 }

@@ -290,7 +290,7 @@ func reasonOrDefault(reason string) string {
 func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) (Pending, bool) {
 	newest := sv.Newest()
 	s := replicaSetOf(v, sv, optionalMoves{}, now)
-	shouldRun := !sv.Removing && (!sv.Stopped || sv.StartPending)
+	shouldRun := !sv.Removing && !sv.IsOnlyForRun() && (!sv.Stopped || sv.StartPending)
 	if shouldRun && newest.Number == 1 && s.awaitsImage {
 		return pendingService("start", sv.Name, "", s.pull.waitReason, noDueTime), true
 	}

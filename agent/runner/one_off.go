@@ -9,9 +9,27 @@ import (
 	"orch/fsm"
 )
 
+// OneOffCommand is what a user runs in a new container.
+type OneOffCommand struct {
+	Words           []string // empty for the service's own entrypoint and command
+	KeepsEntrypoint bool
+}
+
+func (c OneOffCommand) setIn(s *Spec) {
+	if len(c.Words) == 0 {
+		return
+	}
+	if c.KeepsEntrypoint {
+		setCommand(s, s.Entrypoint, c.Words)
+		return
+	}
+	setCommand(s, noEntrypoint, c.Words)
+}
+
 // RunOneOff runs a user's command in a new container that is configured like the given row of this
 // node. It passes the container's spec to run, which must return when the container exits.
-func (r *Runner) RunOneOff(ctx context.Context, row fsm.Container, command []string, run func(Spec) (int, error)) (int, error) {
+func (r *Runner) RunOneOff(ctx context.Context, row fsm.Container, command OneOffCommand,
+	run func(Spec) (int, error)) (int, error) {
 	sv, ok := r.views.View().Service(row.Service)
 	if !ok {
 		return 0, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, row.Service)
@@ -43,7 +61,9 @@ func (r *Runner) RunOneOff(ctx context.Context, row fsm.Container, command []str
 		return 0, err
 	}
 
-	setOneOffCommand(&spec, r.taskLabels(revision.Spec, id), command)
+	setOneOff(&spec, r.taskLabels(revision.Spec, id))
+	command.setIn(&spec)
+
 	ended, err := r.admitStart(ctx, spec.Name, revision.Spec, replica)
 	if err != nil {
 		return 0, err

@@ -24,7 +24,7 @@ func TestOneOffContainerSurvivesReconciliation(t *testing.T) {
 		h.start()
 		h.advance(time.Second)
 		row := h.View().Rows("shop")[0]
-		code, err := h.runner.RunOneOff(t.Context(), row, []string{"ls", "-l"}, func(s runner.Spec) (int, error) {
+		code, err := h.runner.RunOneOff(t.Context(), row, runner.OneOffCommand{Words: []string{"ls", "-l"}}, func(s runner.Spec) (int, error) {
 			if len(s.Entrypoint) != 1 || s.Entrypoint[0] != "ls" || len(s.Command) != 1 || !s.Unpublished || s.Env[0] != "A=1" {
 				t.Errorf("the engine got %+v", s)
 			}
@@ -50,11 +50,11 @@ func TestOneOffContainerSurvivesReconciliation(t *testing.T) {
 			t.Errorf("%d containers are left, want the service's", len(list))
 		}
 		row.Build = 99
-		if _, err := h.runner.RunOneOff(t.Context(), row, []string{"ls"}, nil); !errors.Is(err, fsm.ErrStale) {
+		if _, err := h.runner.RunOneOff(t.Context(), row, runner.OneOffCommand{Words: []string{"ls"}}, nil); !errors.Is(err, fsm.ErrStale) {
 			t.Errorf("a build that is not kept: err = %v, want ErrStale", err)
 		}
 		row.Service = "nothing"
-		if _, err := h.runner.RunOneOff(t.Context(), row, []string{"ls"}, nil); !errors.Is(err, fsm.ErrNoSuchService) {
+		if _, err := h.runner.RunOneOff(t.Context(), row, runner.OneOffCommand{Words: []string{"ls"}}, nil); !errors.Is(err, fsm.ErrNoSuchService) {
 			t.Errorf("unknown service: err = %v, want ErrNoSuchService", err)
 		}
 	})

@@ -263,7 +263,7 @@ func (r *Runner) startCommand(ctx context.Context, k taskKey, revision fsm.Revis
 		Image: revision.Spec.Image, ImageID: revision.ImageID, Build: revision.Build}
 	spec, err := r.prepareSpec(ctx, row, revision)
 	if err == nil {
-		command, err = r.unsealCommand(revision.Spec, command)
+		err = r.setTaskCommand(&spec, revision.Spec, command)
 	}
 
 	var started func()
@@ -271,7 +271,7 @@ func (r *Runner) startCommand(ctx context.Context, k taskKey, revision fsm.Revis
 		started, err = r.admitStart(ctx, spec.Name, revision.Spec, row.Number)
 	}
 	if err == nil {
-		setOneOffCommand(&spec, r.taskLabels(revision.Spec, k.label()), command)
+		setOneOff(&spec, r.taskLabels(revision.Spec, k.label()))
 		spec.Labels[labelGrace] = time.Duration(revision.Spec.Grace).String()
 		spec.InfoLabels[labelBoot] = disk.BootID("/")
 		err = run(spec)
@@ -353,12 +353,37 @@ func (r *Runner) taskLabels(s appspec.Spec, id string) map[string]string {
 	return labels
 }
 
-// setOneOffCommand makes the container run another command, without a published port.
-func setOneOffCommand(s *Spec, labels map[string]string, command []string) {
+// setOneOff makes a container one that has no row and no published port.
+func setOneOff(s *Spec, labels map[string]string) {
 	s.Labels = labels
-	s.Entrypoint = command[:1]
-	s.Command = command[1:]
 	s.Unpublished = true
+}
+
+// noEntrypoint is the entrypoint of a command that runs as it is.
+var noEntrypoint = []string{""}
+
+// setCommand makes a container run another command. An empty entrypoint stands for the image's.
+func setCommand(s *Spec, entrypoint, command []string) {
+	if slices.Equal(entrypoint, noEntrypoint) {
+		s.Entrypoint, s.Command = command[:1], command[1:]
+		return
+	}
+	s.Entrypoint, s.Command = entrypoint, command
+	s.MayRepeatEntrypoint = true
+}
+
+// setTaskCommand makes a container run the before command or a job of a service.
+func (r *Runner) setTaskCommand(s *Spec, service appspec.Spec, command []string) error {
+	entrypoint, err := r.unsealCommand(service, service.EntrypointOfTasks())
+	if err != nil {
+		return err
+	}
+	if command, err = r.unsealCommand(service, command); err != nil {
+		return err
+	}
+
+	setCommand(s, entrypoint, command)
+	return nil
 }
 
 // taskExitReason describes how a command exited, including its last output if it failed.

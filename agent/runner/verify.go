@@ -55,8 +55,8 @@ func (r *Runner) verificationSpec(ctx context.Context, row fsm.Container, revisi
 
 	row.Service = verifyService
 	spec.Name = Name(r.cfg.ClusterID(), row)
-	setOneOffCommand(&spec, r.taskLabels(appspec.Spec{Name: verifyService, Labels: s.Labels}, ""),
-		s.ExpandSecrets(command))
+	setOneOff(&spec, r.taskLabels(appspec.Spec{Name: verifyService, Labels: s.Labels}, ""))
+	setCommand(&spec, noEntrypoint, s.ExpandSecrets(command))
 	spec.NoNetwork, spec.DNS, spec.Search, spec.Hosts = true, nil, nil, nil
 	if spec.Hostname != "" { // some databases do not start unless it resolves
 		spec.Hosts = []string{spec.Hostname + ":127.0.0.1"}

@@ -240,7 +240,7 @@ func TestNothingStartsWithoutALease(t *testing.T) {
 		g.locked(func() { g.noLease, g.stopReasons[c.ID] = noLease, "the lease expired" })
 		g.crash(c.Name, 0, "")
 		h.advance(time.Minute)
-		_, err := h.runner.RunOneOff(t.Context(), h.row(1), []string{"sh"}, func(runner.Spec) (int, error) {
+		_, err := h.runner.RunOneOff(t.Context(), h.row(1), runner.OneOffCommand{Words: []string{"sh"}}, func(runner.Spec) (int, error) {
 			t.Error("a one-off container was started")
 			return 0, nil
 		})

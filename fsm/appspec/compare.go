@@ -60,6 +60,7 @@ func (s Spec) containerConfig() Spec {
 	s.Before = nil
 	s.BeforeTimeout = 0
 	s.Jobs = nil
+	s.TaskEntrypoint = nil
 
 	s.SecretArgs = s.SecretsOf(slices.Concat(s.Entrypoint, s.Command, s.Health.Command))
 	s.EnvSet = s.envSetValues()

@@ -142,6 +142,7 @@ func (s Spec) checkSecrets(check func(ok bool, key string, value any, want strin
 	checkReferences("command", s.Command)
 	checkReferences("entrypoint", s.Entrypoint)
 	checkReferences("before", s.Before)
+	checkReferences("task_entrypoint", s.TaskEntrypoint)
 	checkReferences("health.command", s.Health.Command)
 	checkReferences("ready.command", s.Ready.command())
 	checkReferences("rollout.check.command", s.Rollout.Check.command())

@@ -72,6 +72,8 @@ type Spec struct {
 	Before []string `json:"before,omitempty" yaml:"before,omitempty" level:"8"`
 	// BeforeTimeout limits the time that Before may take; zero is no limit.
 	BeforeTimeout Duration `json:"before_timeout,omitempty" yaml:"before_timeout,omitempty" level:"12"`
+	// TaskEntrypoint is the entrypoint of Before and Jobs, which otherwise have none; see InheritEntrypoint.
+	TaskEntrypoint []string `json:"task_entrypoint,omitempty" yaml:"task_entrypoint,omitempty" level:"23"`
 	// Headers are set on every response. An empty value removes the header.
 	Headers map[string]string `json:"headers,omitempty" yaml:"headers,omitempty" level:"8"`
 	// Redirect maps a host or path prefix to a redirect target.
@@ -172,6 +174,8 @@ type SpecMarks struct {
 	SafeDefaults bool `json:"safe_defaults,omitempty" level:"23"`
 	// UnsavedMounts are where a container's files would be lost with it. Without SafeDefaults they are unknown.
 	UnsavedMounts UnsavedMounts `json:"unsaved_mounts,omitempty" level:"23"`
+	// ForRun is set if 'orchctl run' has stored the service, and no apply; see fsm.Service.IsOnlyForRun.
+	ForRun bool `json:"for_run,omitempty" level:"23"`
 }
 
 // WithLasting returns m with those marks of other that are about the service, and not about one of its revisions.

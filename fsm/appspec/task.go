@@ -87,8 +87,30 @@ func checkCommand(check func(ok bool, key string, value any, want string), key s
 	}
 }
 
-// checkBefore validates the before command of a spec.
+// InheritEntrypoint, as the only item of Spec.TaskEntrypoint, stands for the entrypoint of the service's containers.
+const InheritEntrypoint = "inherit"
+
+// HasTasks reports whether the service has a before command or a job.
+func (s Spec) HasTasks() bool { return len(s.Before) > 0 || len(s.Jobs) > 0 }
+
+// EntrypointOfTasks returns the entrypoint of the before command and the jobs, in the form of Entrypoint: it is
+// empty for the image's, and [""] for none.
+func (s Spec) EntrypointOfTasks() []string {
+	if len(s.TaskEntrypoint) == 0 {
+		return []string{""}
+	}
+	if slices.Equal(s.TaskEntrypoint, []string{InheritEntrypoint}) {
+		return s.Entrypoint
+	}
+	return s.TaskEntrypoint
+}
+
+// checkBefore validates the before command of a spec, and its entrypoint.
 func (s Spec) checkBefore(check func(ok bool, key string, value any, want string)) {
+	if !slices.Equal(s.TaskEntrypoint, []string{""}) {
+		checkCommand(check, "task_entrypoint", s.TaskEntrypoint)
+	}
+
 	checkCommand(check, "before", s.Before)
 	limit := time.Duration(s.BeforeTimeout)
 	check(limit == 0 || limit >= time.Second, "before_timeout", FormatDuration(limit), "at least 1s; omit it for no limit")

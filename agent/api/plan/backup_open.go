@@ -111,7 +111,7 @@ func (o *opener) considerService(sv fsm.Service) error {
 
 	revision, ranThen, reason := o.chooseRevision(sv)
 	spec := revision.Spec
-	isOneTime := spec.RunOnce || sv.IsOneTime()
+	isOneTime := spec.RunOnce || sv.IsOneTime() || sv.IsOnlyForRun()
 	if isOneTime && isNamed {
 		return errors.New("it is a one-time service, which an opened backup does not run: leave it out")
 	}

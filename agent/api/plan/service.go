@@ -247,7 +247,7 @@ func Notes(v *fsm.State, spec appspec.Spec, p Plan, imageNotes []fsm.CodedNote) 
 		fsm.NewNotes("grace", nil, graceNote(v, spec, p)),
 		fsm.NewNotes("env-kept", nil, keptEnvNote(v, spec)),
 		fsm.NewNotes("env-set", nil, envSetNote(spec)), imageNotes)
-	if p.StartPending {
+	if sv, _ := v.Service(spec.Name); p.StartPending && !sv.IsOnlyForRun() {
 		const message = "an interrupted apply or a rollback has left the service stopped, and this apply starts it"
 		notes = append(notes, fsm.CodedNote{Code: "start-pending", Message: message})
 	}

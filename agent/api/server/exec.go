@@ -72,7 +72,7 @@ func (s *Server) serveExec(w http.ResponseWriter, r *http.Request, target execTa
 
 	var first api.ExecMessage
 	if kind, b, err := c.Read(ctx); err == nil && kind == websocket.MessageText && json.Unmarshal(b, &first) == nil {
-		first.Order = cmp.Or(first.Order, first.OrderAs, first.OrderAt)
+		first.Order = cmp.Or(first.Order, first.OrderAs, first.OrderAt, first.OrderWith)
 	} else {
 		first.Order = nil
 	}

@@ -132,7 +132,7 @@ func (s *Server) planImage(
 	notes = plan.ImageVolumeWarnings(spec, paths)
 
 	var inUse []string
-	if old, exists := s.view().Service(spec.Name); exists && !old.Removing {
+	if old, exists := s.view().Service(spec.Name); exists && !old.Removing && !old.IsOnlyForRun() {
 		inUse = imageVolumesInUse(ctx, reader, old, paths)
 		notes = append(notes, plan.ImageVolumeTakeovers(s.view(), spec, inUse)...)
 	}

@@ -57,7 +57,7 @@ func projectInfo(v *fsm.State, name string) api.ProjectInfo {
 		rows := v.Rows(sv.Name)
 		s := api.ProjectService{Name: sv.Name, NameInFile: sv.Spec.NameInFile(), Aliases: sv.Spec.Aliases, SharedWith: sv.Spec.SharedWith,
 			DependsOn: slices.Sorted(maps.Keys(sv.Spec.DependsOn)), Removing: sv.Removing,
-			StopsFirst: v.ServiceStopsFirst(sv)}
+			StopsFirst: v.ServiceStopsFirst(sv), OnlyForRun: sv.IsOnlyForRun()}
 		s.Unmoved = len(slices.DeleteFunc(slices.Clone(rows), func(row fsm.Container) bool { return !row.OnDefaultNetwork }))
 		info.Services = append(info.Services, s)
 	}

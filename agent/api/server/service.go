@@ -179,6 +179,11 @@ func (s *Server) setStopped(w http.ResponseWriter, r *http.Request, stopped bool
 		writeError(w, err)
 		return
 	}
+	if sv, _ := s.view().Service(r.PathValue("name")); sv.IsOnlyForRun() && !stopped {
+		writeError(w, api.BadRequestf("service %s is only stored for 'orchctl run': deploy it with 'orchctl apply %s'",
+			sv.Name, sv.Spec.NameInFile()))
+		return
+	}
 	s.proposeAndReply(w, r, fsm.StopService{Service: r.PathValue("name"), Stopped: stopped, By: s.callerName(r), IfPending: r.URL.Query().Get("if_pending") == "1"})
 }
 

@@ -72,6 +72,11 @@ func (c *documentChecker) checkValue(n *yaml.Node, def reflect.Value, path strin
 	if path == "depends_on" && n.Kind == yaml.SequenceNode {
 		expandDependencyList(n)
 	}
+	if jobCommandKeyRE.MatchString(path) {
+		if want := SplitCommand(n); want != "" {
+			c.rejectValue(n, path, "", want)
+		}
+	}
 
 	switch {
 	case n.Kind == yaml.AliasNode:

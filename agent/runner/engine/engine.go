@@ -60,6 +60,9 @@ type Spec struct {
 	// WaitForSlot. Set it only if the containers being replaced have exited or hold this port.
 	StartWhenPortFree bool
 
+	// MayRepeatEntrypoint is set if Command is run as it is when it begins with the entrypoint.
+	MayRepeatEntrypoint bool
+
 	Hostname string // chosen by the engine if empty
 	// Init runs the engine's init as PID 1. With InitOptional, it is omitted if the engine has none
 	// or if the container's program is itself an init.

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"io"
+	"slices"
 	"strings"
 	"sync"
 )
@@ -45,6 +46,9 @@ const ExitCodeNotStarted = 126
 type Session struct {
 	Command []string
 	User    string // USER[:GROUP]; empty for the container's
+	// Env, as NAME=VALUE, and WorkingDir override the container's.
+	Env        []string
+	WorkingDir string
 	// Terminal allocates a TTY of the given Size, and Resized delivers size changes. With a TTY,
 	// standard error is merged into Out.
 	Terminal bool
@@ -52,6 +56,17 @@ type Session struct {
 	Resized  <-chan Size
 	In       io.Reader // nil for no input
 	Out, Err io.Writer
+}
+
+// Environment returns base with the session's variables. Of several values for a name, the last one counts.
+func (s Session) Environment(base []string) []string {
+	env := slices.Clone(base)
+	for _, variable := range s.Env {
+		name, _, _ := strings.Cut(variable, "=")
+		env = slices.DeleteFunc(env, func(other string) bool { return strings.HasPrefix(other, name+"=") })
+		env = append(env, variable)
+	}
+	return env
 }
 
 // Size is the size of a terminal in characters.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"orch/agent/api"
 	"orch/agent/cluster"
@@ -26,6 +27,7 @@ type Service struct {
 	Engine   Engine
 	Runner   *runner.Runner
 	Previews api.PreviewWaker
+	Propose  func(context.Context, fsm.Command) (any, error)
 
 	OneOffs OneOffCounter
 }
@@ -56,10 +58,8 @@ func (e *Service) Exec(ctx context.Context, req api.ExecRequest, streams api.Exe
 	sv, _ := v.Service(req.Service)
 	row, err := execTarget(v, req)
 
-	// A failed or one-time service may have no container, although it is not stopped.
-	hasNoRows := sv.Name != "" && len(v.Rows(sv.Name)) == 0
-	idle := sv.Stopped || (req.Revision != 0 && hasNoRows)
-	if req.Own && idle && errors.Is(err, fsm.ErrNoSuchRow) {
+	isIdle := sv.Stopped || len(v.Rows(sv.Name)) == 0
+	if req.Own && isIdle && errors.Is(err, fsm.ErrNoSuchRow) {
 		row, err = stoppedRow(v, sv, req.Number, e.Self)
 	}
 	if err == nil && req.Revision != 0 {
@@ -101,7 +101,7 @@ func (e *Service) Exec(ctx context.Context, req api.ExecRequest, streams api.Exe
 
 	session := engine.Session{
 		Command: req.Command, Terminal: req.Terminal, Size: engine.Size(req.Size), Resized: resized, In: streams.In, Out: streams.Out,
-		Err: streams.Err, User: req.User,
+		Err: streams.Err, User: req.User, Env: req.Env, WorkingDir: req.WorkingDir,
 	}
 
 	if !req.Own {
@@ -110,6 +110,17 @@ func (e *Service) Exec(ctx context.Context, req api.ExecRequest, streams api.Exe
 			return 0, err
 		}
 		return e.Engine.Attach(ctx, name, session)
+	}
+
+	return e.runOneOff(ctx, v, row, req, session)
+}
+
+// runOneOff runs a command in a new container on this node.
+func (e *Service) runOneOff(ctx context.Context, v *fsm.State, row fsm.Container, req api.ExecRequest,
+	session engine.Session) (int, error) {
+	sv, _ := v.Service(row.Service)
+	if err := e.claimNewVolumes(ctx, v, sv.SpecOf(row), row.Number); err != nil {
+		return 0, err
 	}
 
 	e.OneOffs.count(sv.SpecOf(row))
@@ -123,7 +134,8 @@ func (e *Service) Exec(ctx context.Context, req api.ExecRequest, streams api.Exe
 		stop(errRolledBack)
 	}()
 
-	code, err := e.Runner.RunOneOff(running, row, req.Command, func(spec runner.Spec) (int, error) {
+	command := runner.OneOffCommand{Words: req.Command, KeepsEntrypoint: keepsEntrypoint(v, sv.RevisionOf(row), req)}
+	code, err := e.Runner.RunOneOff(running, row, command, func(spec runner.Spec) (int, error) {
 		spec.Attach = &session
 		return e.Engine.RunOnce(running, spec)
 	})
@@ -133,6 +145,39 @@ func (e *Service) Exec(ctx context.Context, req api.ExecRequest, streams api.Exe
 	}
 
 	return code, err
+}
+
+// keepsEntrypoint reports whether a one-off command goes through the service's entrypoint, as under Compose.
+func keepsEntrypoint(v *fsm.State, revision fsm.Revision, req api.ExecRequest) bool {
+	return revision.Marks.Compose && !req.NoEntrypoint && v.AtLevel() >= fsm.SafeDefaultsLevel
+}
+
+// claimTimeout limits the wait for the cluster to give new volumes to this node.
+const claimTimeout = 30 * time.Second
+
+// claimNewVolumes gives this node the volumes that no container has used yet, as the placement of a row would.
+func (e *Service) claimNewVolumes(ctx context.Context, v *fsm.State, spec appspec.Spec, number int) error {
+	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
+	defer cancel()
+
+	for _, record := range v.VolumesOf(spec, number) {
+		if !v.Claimable(record) {
+			continue
+		}
+
+		// With Seen, the command moves no volume that another node has got in the meantime.
+		if _, err := e.Propose(ctx, fsm.MoveVolume{Key: record.Key, Seen: record.Index, To: e.Self}); err != nil {
+			return fmt.Errorf("create volume %s: %w", record.Key, err)
+		}
+		err := e.Views.WaitFor(ctx, func(v *fsm.State) bool {
+			now, _ := v.Volume(record.Key)
+			return now.Node != ""
+		})
+		if err != nil {
+			return fmt.Errorf("create volume %s: %w", record.Key, err)
+		}
+	}
+	return nil
 }
 
 var errRolledBack = fmt.Errorf("%w: the command was stopped, because its project is being rolled back with its data",
@@ -179,17 +224,20 @@ func buildToRun(v *fsm.State, sv fsm.Service, row fsm.Container, revision uint64
 	return sv.Revisions[i].Build, nil
 }
 
-// stoppedRow returns the row that a stopped service would have, as the template for a one-off
+// stoppedRow returns the row that a service without containers would have, as the template for a one-off
 // container. It chooses a node that has the volumes, and otherwise prefers self.
 func stoppedRow(v *fsm.State, sv fsm.Service, number int, self string) (fsm.Container, error) {
 	row := fsm.Container{Service: sv.Name, Number: max(number, 1), Build: sv.Newest().Build}
 	var owners, withData []string
+	var hasNewVolume bool
 	for _, volume := range sv.Spec.Volumes {
 		key := volume.Key(row.Number)
 		record, recorded := v.Volume(key)
 		switch {
 		case !recorded && volume.Scope != appspec.ScopeReplica:
 			withData = append(withData, v.DataLocations(key)...)
+		case v.Claimable(record):
+			hasNewVolume = true
 		case record.Node == "":
 			return row, fmt.Errorf("%w: %s is on no node yet: start %s once, or see 'orchctl volume ls'",
 				fsm.ErrVolumeConflict, key, sv.Name)
@@ -207,7 +255,9 @@ func stoppedRow(v *fsm.State, sv fsm.Service, number int, self string) (fsm.Cont
 		n, member := v.Node(id)
 		hasVolumes := !slices.ContainsFunc(owners, func(owner string) bool { return !v.SameLocation(owner, id) })
 		isUp := member && n.Status != fsm.NodeDead && n.Status != fsm.NodeLeft
-		if isUp && hasVolumes && (len(owners) > 0 || n.Matches(sv.Spec)) {
+		refusesVolume := hasNewVolume && (n.Leaving() || n.Rebooting)
+		fits := len(owners) > 0 || n.Matches(sv.Spec)
+		if isUp && hasVolumes && fits && !refusesVolume {
 			row.Node = id
 			return row, nil
 		}

@@ -383,6 +383,10 @@ func (p *restorePlan) planStarts() {
 
 	for _, s := range p.Services {
 		sv, _ := p.after.Service(s.Spec.Name)
+		if sv.IsOnlyForRun() {
+			continue
+		}
+
 		if h := p.holds[sv.Name]; h != nil {
 			p.reportStopped(s, sv)
 			p.problem(s.Spec.Project, "service %s stays stopped: %s", sv.Name, strings.Join(h.reasons, "; "))

@@ -370,7 +370,7 @@ func displayValue(key, value string) string {
 	}
 
 	words, separator := make([]string, len(list)), ", "
-	commands := []string{"command", "entrypoint", "before", "dump", "verify"}
+	commands := []string{"command", "entrypoint", "task_entrypoint", "before", "dump", "verify"}
 	if slices.Contains(commands, key[strings.LastIndex(key, ".")+1:]) {
 		separator = " "
 	}

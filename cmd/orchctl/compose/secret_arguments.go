@@ -177,6 +177,7 @@ func (d specDraft) commands(running appspec.Spec) []draftCommand {
 		{[]string{"command"}, "command", running.Command},
 		{[]string{"health", "command"}, "healthcheck", running.Health.Command},
 		{[]string{"before"}, "x-orch", running.Before},
+		{[]string{"task_entrypoint"}, "x-orch", running.TaskEntrypoint},
 	}
 
 	jobs := specfile.MappingValue(d.root, "jobs")

@@ -34,6 +34,7 @@ func (cr *converter) convertService(s types.ServiceConfig) (spec appspec.Spec, e
 	cr.convertLifecycle(s, d)
 	fitStartTimeout(s, d)
 	d.applyExtension(extension)
+	cr.convertTasks(s, d)
 	cr.convertBackups(s, d)
 	cr.sealExtensionEnv(s, d)
 	cr.sealArguments(s, d)

@@ -24,7 +24,8 @@ func (d *Engine) Attach(ctx context.Context, id string, s engine.Session) (code 
 }
 
 func execOptions(s *engine.Session) container.ExecOptions {
-	o := container.ExecOptions{Cmd: s.Command, User: s.User, Tty: s.Terminal, AttachStdin: s.In != nil, AttachStdout: true, AttachStderr: true}
+	o := container.ExecOptions{Cmd: s.Command, User: s.User, Env: s.Environment(nil), WorkingDir: s.WorkingDir,
+		Tty: s.Terminal, AttachStdin: s.In != nil, AttachStdout: true, AttachStderr: true}
 	if s.Terminal && s.Size != (engine.Size{}) {
 		o.ConsoleSize = &[2]uint{s.Size.Height, s.Size.Width}
 	}

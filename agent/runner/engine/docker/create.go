@@ -166,6 +166,8 @@ func (d *Engine) create(ctx context.Context, p containerPlan) (string, error) {
 
 	if s.Attach != nil {
 		cfg.User = cmp.Or(s.Attach.User, s.User) // only here, so that volumes and files still belong to the service's user
+		cfg.Env = s.Attach.Environment(s.Env)
+		cfg.WorkingDir = cmp.Or(s.Attach.WorkingDir, s.WorkingDir)
 		cfg.Tty = s.Attach.Terminal
 		cfg.OpenStdin = s.Attach.In != nil
 		cfg.StdinOnce = s.Attach.In != nil

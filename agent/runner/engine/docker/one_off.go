@@ -115,3 +115,17 @@ func (d *Engine) createOnce(ctx context.Context, s engine.Spec) (id string, err 
 	id, err = d.create(ctx, p)
 	return id, classifyCreate(err)
 }
+
+// withEntrypointOnce keeps a command that begins with the entrypoint from getting it twice.
+func withEntrypointOnce(s engine.Spec, image imageConfig) engine.Spec {
+	entrypoint := s.Entrypoint
+	if len(entrypoint) == 0 {
+		entrypoint = image.entrypoint
+	}
+
+	n := len(entrypoint)
+	if s.MayRepeatEntrypoint && n > 0 && slices.Equal(s.Command[:min(n, len(s.Command))], entrypoint) {
+		s.Entrypoint, s.Command = entrypoint, s.Command[n:] // given an entrypoint, Docker adds no command of the image
+	}
+	return s
+}

@@ -119,7 +119,7 @@ func (d *Engine) planContainer(ctx context.Context, s engine.Spec) (containerPla
 		}
 	}
 
-	return containerPlan{s, image, l}, nil
+	return containerPlan{withEntrypointOnce(s, image), image, l}, nil
 }
 
 // linksSource is the host directory that is mounted at linksTarget, or "" if none is needed.

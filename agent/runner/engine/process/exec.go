@@ -2,6 +2,7 @@ package process
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,9 +31,6 @@ func (p *Engine) Exec(ctx context.Context, id string, command []string) (engine.
 // Attach runs an interactive command like Exec does, and returns its exit code. The command is
 // killed when ctx is done.
 func (p *Engine) Attach(ctx context.Context, id string, s engine.Session) (code int, err error) {
-	if s.Terminal {
-		return 0, errNoTerminal
-	}
 	if s.User != "" {
 		return 0, errors.New("the process engine cannot run a command as another user: omit -u, or use the Docker Engine")
 	}
@@ -44,8 +42,6 @@ func (p *Engine) Attach(ctx context.Context, id string, s engine.Session) (code 
 func (p *Engine) RunOnce(context.Context, engine.Spec) (int, error) { return 0, errOneOffUnsupported }
 
 var errOneOffUnsupported = errors.New("the process engine cannot run one-off containers: use 'orchctl exec' with a running container, or use the Docker Engine")
-
-var errNoTerminal = errors.New("the process engine cannot allocate a terminal: omit -t, or use the Docker Engine")
 
 // runExec runs a command until it exits. killed is true if it had to be killed.
 func (p *Engine) runExec(ctx context.Context, id string, s engine.Session) (code int, killed bool, err error) {
@@ -59,23 +55,19 @@ func (p *Engine) runExec(ctx context.Context, id string, s engine.Session) (code
 		return 0, false, fmt.Errorf("run a command in %.12s: container is not running", id)
 	}
 
-	cmd, err := proc.execCommand(ctx, s.Command)
+	cmd, err := proc.execCommand(ctx, s)
 	if err != nil {
 		return 0, false, fmt.Errorf("run a command in %.12s: %w", id, err)
 	}
 
-	cmd.Stdout, cmd.Stderr = s.Out, s.Err
-	cmd.WaitDelay = time.Second // a process that has left the group may keep the output open
-
-	if s.In != nil {
-		in, err := cmd.StdinPipe()
+	if s.Terminal {
+		finish, err := connectTerminal(cmd, s)
 		if err != nil {
-			return 0, false, err
+			return 0, false, fmt.Errorf("allocate a terminal: %w", err)
 		}
-		go func() { // exits when the caller closes In
-			io.Copy(in, s.In)
-			in.Close()
-		}()
+		defer finish()
+	} else if err := connectPipes(cmd, s); err != nil {
+		return 0, false, err
 	}
 
 	err = cmd.Run()
@@ -90,8 +82,30 @@ func (p *Engine) runExec(ctx context.Context, id string, s engine.Session) (code
 	return cmd.ProcessState.ExitCode(), ctx.Err() != nil, nil
 }
 
-// execCommand builds a command with the user, environment and working directory of p.
-func (p processIdentity) execCommand(ctx context.Context, command []string) (*exec.Cmd, error) {
+// outputDelay limits the wait for output after a command has exited. A process that has left the group may keep
+// the output open.
+const outputDelay = time.Second
+
+func connectPipes(cmd *exec.Cmd, s engine.Session) error {
+	cmd.Stdout, cmd.Stderr = s.Out, s.Err
+	cmd.WaitDelay = outputDelay
+	if s.In == nil {
+		return nil
+	}
+
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		return err
+	}
+	go func() { // exits when the caller closes In
+		io.Copy(in, s.In)
+		in.Close()
+	}()
+	return nil
+}
+
+// execCommand builds a command with the user, environment and working directory of p, unless s overrides them.
+func (p processIdentity) execCommand(ctx context.Context, s engine.Session) (*exec.Cmd, error) {
 	procDir := fmt.Sprintf("/proc/%d", p.Pid)
 	env, err := os.ReadFile(procDir + "/environ")
 	if err != nil {
@@ -103,15 +117,16 @@ func (p processIdentity) execCommand(ctx context.Context, command []string) (*ex
 		return nil, fmt.Errorf("read process working directory: %w", err)
 	}
 
-	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
-	cmd.Dir, cmd.Err = dir, nil
+	cmd := exec.CommandContext(ctx, s.Command[0], s.Command[1:]...)
+	cmd.Dir, cmd.Err = cmp.Or(s.WorkingDir, dir), nil
 
 	for kv := range bytes.SplitSeq(bytes.TrimRight(env, "\x00"), []byte{0}) {
 		if !bytes.HasPrefix(kv, []byte(containerIDEnv+"=")) { // otherwise it would be mistaken for the container
 			cmd.Env = append(cmd.Env, string(kv))
 		}
 	}
-	cmd.Path = lookPath(command[0], cmd.Env)
+	cmd.Env = s.Environment(cmd.Env)
+	cmd.Path = lookPath(s.Command[0], cmd.Env)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 

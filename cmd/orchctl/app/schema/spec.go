@@ -85,6 +85,7 @@ func addShortForms(keys map[string]*jsonschema.Schema) {
 		allowTypes(keys[key], "array")
 		keys[key].Items = anyScalar()
 	}
+	allowTypes(keys["jobs"].AdditionalProperties.Properties["command"], "string", "number", "boolean")
 	ulimit := keys["ulimits"].AdditionalProperties
 	allowTypes(ulimit, "integer")
 	allowStrings(ulimit, numberPattern, "a number, or soft and hard")
