@@ -16,6 +16,8 @@ type BackupRecord struct {
 	Key string `json:"key"`
 	// Standby is the last good copy.
 	Standby StandbyCopy `json:"standby,omitzero"`
+	// KeepBefore is the last index at which the copies became the only source of some data; see KeepsCopy.
+	KeepBefore uint64 `json:"keep_before,omitempty" level:"23"`
 	// Check is the state of its weekly check, and Damage what awaits a repair in each slot of its node.
 	Check  StandbyCheck  `json:"check,omitzero" level:"20"`
 	Damage [2]SlotDamage `json:"damage,omitzero" level:"20"`

@@ -266,6 +266,7 @@ func samples() map[string]Command {
 	maps.Copy(all, maxInFlightSamples())
 	maps.Copy(all, denySamples())
 	maps.Copy(all, workerSamples())
+	maps.Copy(all, imageDataSamples())
 	maps.Copy(all, safeDefaultsMarkSamples())
 	maps.Copy(all, impairmentSamples())
 	all["29-report-responses-level-22-first-response"] = firstResponseSample()

@@ -157,6 +157,9 @@ const (
 	// Called ports use 195.
 	KindReportCall Kind = 195
 
+	// The VOLUMEs of images use 197.
+	KindReportImageData Kind = 197
+
 	// Impaired nodes use 175 to 179.
 	KindSetNodeImpaired Kind = 175
 	KindSkipStop        Kind = 176
@@ -337,6 +340,8 @@ var formats = [256]commandFormat{
 	KindPauseWorker:     formatOf[PauseWorker](1, allowedInRollback),
 
 	KindReportCall: formatOf[ReportCall](1, allowedInRollback),
+
+	KindReportImageData: formatOf[ReportImageData](1, allowedInRollback),
 
 	KindSetNodeImpaired: formatOf[SetNodeImpaired](1, allowedInRollback),
 	KindSkipStop:        formatOf[SkipStop](1, allowedInRollback),

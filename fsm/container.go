@@ -102,6 +102,9 @@ type Container struct {
 
 	// StopSkipped is true if its service has gone on without waiting for it to stop; see SkipStop.
 	StopSkipped bool `json:"stop_skipped,omitempty" level:"22"`
+
+	// ImageData is a VOLUME of the image that no volume stores, and to which the row has written on its node.
+	ImageData string `json:"image_data,omitempty" level:"23"`
 }
 
 // Phase is a container's lifecycle phase. Within a generation, phases only move forward; a relaunch

@@ -340,6 +340,9 @@ func (d *draft) startGeneration(r *Container, node string, code CauseCode, reaso
 	r.RetryAt = 0
 	r.DrainDeadline = 0
 
+	if node != r.Node {
+		r.ImageData = ""
+	}
 	r.Node = node
 	r.NextNode = ""
 	r.Port = cmp.Or(r.NextPort, r.Port)

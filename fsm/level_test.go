@@ -223,6 +223,9 @@ func TestRequiredLevel(t *testing.T) {
 		if _, ofRun := runSamples()[name]; ofRun {
 			want.level, want.key = 23, key
 		}
+		if _, ofImageData := imageDataSamples()[name]; ofImageData {
+			want.level, want.key = 23, key
+		}
 		if _, denies := denySamples()[name]; denies {
 			want.level, want.key = 22, "spec.deny"
 		}

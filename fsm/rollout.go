@@ -175,7 +175,7 @@ func (d *draft) noteFirstResponse(s *Service, observed FirstResponse) {
 // responseWaitStart returns when an update would go on if it did not wait for a response: once its first container is
 // steady. It is stored, because that container may be gone before the update ends.
 func (d *draft) responseWaitStart(sv Service) int64 {
-	if d.StopsFirst(sv.Spec) {
+	if d.StopsFirst(sv.Spec) || d.StopsFirstForImageData(sv) {
 		return d.Stamp // it replaces the next container without waiting for rollout.steady
 	}
 

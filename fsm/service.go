@@ -118,8 +118,10 @@ func (sv Service) IsWorker() bool {
 	return sv.Newest().Marks.AllowsWorker && sv.Spec.MayBeWorker()
 }
 
-// ServiceStopsFirst is StopsFirst for a stored service, which may also be a worker.
-func (s *State) ServiceStopsFirst(sv Service) bool { return sv.IsWorker() || s.StopsFirst(sv.Spec) }
+// ServiceStopsFirst is StopsFirst for a stored service, which may also be a worker, or have data in its image's VOLUME.
+func (s *State) ServiceStopsFirst(sv Service) bool {
+	return sv.IsWorker() || s.StopsFirst(sv.Spec) || s.StopsFirstForImageData(sv)
+}
 
 // GraceOf returns the grace period of a row. A longer one already applies to the containers that its update stops.
 func (sv Service) GraceOf(row Container) time.Duration {

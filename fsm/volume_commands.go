@@ -408,6 +408,7 @@ func (v ImportVolume) apply(d *draft) (any, error) {
 		d.addVolume(v.Key, "", VolumeNew)
 	}
 
+	d.keepStandbyCopiesOfLost(old)
 	r := d.editVolume(v.Key)
 	d.setOwner(r, v.Node, VolumeExpected)
 	r.Incoming, r.Replaces = v.Incoming, old.Epoch

@@ -280,6 +280,10 @@ func (d *draft) switchToRestored(r VolumeRestore, v RestoredVolume) {
 	if !recorded {
 		d.addVolume(v.Key, "", VolumeNew)
 	}
+	if b, _ := d.BackupRecord(v.Key); !b.isSourceOf(v.From) {
+		d.keepStandbyCopiesOfLost(old)
+	}
+
 	record := d.editVolume(v.Key)
 	d.setOwner(record, r.Node, VolumeExpected)
 	record.Incoming, record.Replaces = r.Incoming(), old.Epoch

@@ -291,6 +291,7 @@ func (c FinishStandby) apply(d *draft) (any, error) {
 		b.FailedID = 0
 		b.FailedOn = ""
 
+		d.announceKeptCopy(old)
 		if old.Standby.Node != run.To || old.FailedID != 0 { // routine copies would displace all other events
 			d.addVolumeEvent("standby-copied", old.Key, run.To, old.Key)
 		}
@@ -400,6 +401,7 @@ func (c DropStandby) apply(d *draft) (any, error) {
 	d.editBackup(c.Key).Standby = StandbyCopy{}
 	d.editBackup(c.Key).forgetChecks()
 	d.addVolumeEvent("standby-removed", c.Key, b.Standby.Node, c.Key+" no longer has a backup")
+	d.announceKeptCopy(b)
 	return nil, nil
 }
 
@@ -458,6 +460,10 @@ func (c ReportStandbyDamage) apply(d *draft) (any, error) {
 	if c.Slot < 0 || c.Slot >= len(b.Damage) || c.Reason == "" {
 		return nil, fmt.Errorf("%w: a report of damage needs slot 0 or 1, and a reason", ErrOutOfRange)
 	}
+	if c.InRestore && d.AtLevel() >= SafeDefaultsLevel { // the other slot may have the files undamaged
+		b.KeepBefore = d.index
+	}
+
 	damage := &b.Damage[c.Slot]
 	if damage.Index != 0 {
 		damage.InRestore = damage.InRestore || c.InRestore

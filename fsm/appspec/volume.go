@@ -2,6 +2,7 @@ package appspec
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -141,3 +142,8 @@ func (s Spec) MountsVolume(key string, number int) bool {
 
 // BeginsEmpty reports whether a replica's volume is replaced by an empty one when its data are gone.
 func (v Volume) BeginsEmpty() bool { return v.Scope == ScopeReplica && v.IfLost == IfLostBegin }
+
+var scratchDirectoryRE = regexp.MustCompile(`^(/var)?/(tmp|run|dev|cache|log)(/|$)`)
+
+// IsScratchDirectory reports whether a path in a container is meant for caches, logs or temporary files.
+func IsScratchDirectory(path string) bool { return scratchDirectoryRE.MatchString(path) }
