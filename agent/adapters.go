@@ -70,7 +70,8 @@ func newDocker(c Config) (containerEngine, error) {
 		return nil, err
 	}
 	store := volumedir.Store{Dir: c.Complete().VolumeDir}
-	d.ConfigureVolumes(docker.VolumeConfig{Dir: store.Dir, KeepIn: runner.ImageVolumeDir, Seeded: store.RecordSeed, Logger: c.Logger})
+	d.ConfigureVolumes(docker.VolumeConfig{Dir: store.Dir, KeepIn: runner.ImageVolumeDir, Seeded: store.RecordSeed,
+		HasData: store.HasDataAt, Logger: c.Logger})
 	return d, nil
 }
 
@@ -91,6 +92,14 @@ func (e runnerEngineAdapter) AdoptVolumes(ctx context.Context, id string) error 
 		return d.AdoptVolumes(ctx, id)
 	}
 	return nil
+}
+
+// ImageData returns "" for processes, which have no images.
+func (e runnerEngineAdapter) ImageData(ctx context.Context, id string) (string, error) {
+	if d, ok := e.containerEngine.(*docker.Engine); ok {
+		return d.ImageData(ctx, id)
+	}
+	return "", nil
 }
 
 // spareCreator returns nil for the process engine, which cannot create a container ahead of time.

@@ -192,7 +192,8 @@ func (n *Node) wireContainers(eng containerEngine) {
 		CaughtUp: n.prepareRunner, Unseal: m.Keyring.Unseal, Image: n.images.Store.ID, CreateSpare: spareCreator(eng),
 		PinImage: imagePinner(eng), StopAndKeep: keepingStopper(eng), Keeper: containerKeeper(eng),
 		Classify: classifyEngineError, PrepareVolumes: n.volumes.Prepare, IsLeaderless: m.Views.LeaderLost, AddrChanged: n.restarts.Record,
-		ExtractBundle: n.mounts.Store.Extract, HasData: n.volumes.Store.HasData, Logger: cfg.Logger, Registry: cfg.Registry,
+		ExtractBundle: n.mounts.Store.Extract, Logger: cfg.Logger, Registry: cfg.Registry,
+		HasData: n.volumes.Store.HasData, HasDataAt: n.volumes.Store.HasDataAt,
 		Pauser: eng, Watchdog: n.volumes.Leases, RoutedView: m.Views.View,
 	}, cluster.CommittedViews{Views: m.Views}, m.Proposer, runnerEngine)
 

@@ -40,6 +40,8 @@ type Row struct {
 	ExactTurn bool `json:"exact_turn,omitempty"`
 	// StopSkipped is set if its node cannot stop it, and its service has gone on without waiting for that.
 	StopSkipped bool `json:"stop_skipped,omitempty"`
+	// ImageData is a VOLUME of its image that no volume stores, and to which it has written.
+	ImageData string `json:"image_data,omitempty"`
 	// SteadyInMS is what a healthy container of a new build has left of rollout.steady.
 	SteadyInMS int64 `json:"steady_in_ms,omitempty"`
 }
@@ -97,7 +99,7 @@ func rowOf(v *fsm.State, c fsm.Container, now int64) Row {
 	r := Row{
 		Service: c.Service, Number: c.Number, Node: c.Node, Addr: fmt.Sprintf("%s:%d", n.Addr, c.Port), Port: c.Port,
 		Status: c.IsHealthy(), Generation: c.Generation, Phase: c.Phase(), Image: c.Image, Reason: DisplayRowReason(c.Reason),
-		Code: c.Cause().Code, StopSkipped: c.StopSkipped,
+		Code: c.Cause().Code, StopSkipped: c.StopSkipped, ImageData: c.ImageData,
 	}.withReadiness(v, c).withState(v, c, now)
 	if r.Degraded = v.Degraded(c); r.Degraded {
 		r.Code = fsm.CauseOther

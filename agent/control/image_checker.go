@@ -36,7 +36,8 @@ func requiredImages(v *fsm.State, command fsm.Command) (required []requiredImage
 		next := sv.RevisionOf(fsm.Container{Build: c.Build})
 		if image, needed := successorImage(v, row, next, c.Node); needed {
 			// A stand-in covers for such a row, which is relaunched elsewhere if the node's engine is down.
-			isCoveredMove := c.Node != row.Node && !v.StopsFirst(next.Spec) && !sv.IsWorker()
+			isCoveredMove := c.Node != row.Node && !v.StopsFirst(next.Spec) && !sv.IsWorker() &&
+				!v.StopsFirstForImageData(sv)
 			required = append(required, requiredImage{nodeImage{c.Node, image.Key}, isCoveredMove})
 		}
 	case fsm.FreezeMove:

@@ -28,7 +28,8 @@ func replacementDue(n fsm.Node) int64 { return n.Since + replaceAfter.Millisecon
 // That requires that it has no data and that its service lets the old and the new container run at
 // the same time. A worker is replaced too, because its jobs would otherwise wait for the node.
 func canReplaceUnstopped(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
-	return !hasData(v, sv.Spec) && !hasData(v, sv.SpecOf(row)) && !v.StopsFirst(sv.Spec)
+	stopsFirst := v.StopsFirst(sv.Spec) || v.StopsFirstForImageData(sv)
+	return !staysWithData(v, sv, row) && !hasData(v, sv.SpecOf(row)) && !stopsFirst
 }
 
 // blockedRows returns the kept rows that have to move but exceed the capacity of the other nodes.
@@ -166,7 +167,7 @@ func upcomingReplacement(v *fsm.State, sv fsm.Service, row fsm.Container, now in
 		return pendingRow("replace", row, "", reason, noDueTime)
 	case canReplaceUnstopped(v, sv, row):
 		return pendingRow("replace", row, "", "unless node "+n.ID+" comes back first", replacementDue(n)-now)
-	case hasData(v, sv.Spec) || hasData(v, sv.SpecOf(row)):
+	case staysWithData(v, sv, row) || hasData(v, sv.SpecOf(row)):
 		reason := "its data is on that node: start orchd there"
 		if len(n.SharedWith()) > 0 { // other nodes have the data too
 			reason = "it may still write to its volume, so it must stop before it is replaced: start orchd on that node"

@@ -472,7 +472,7 @@ func drainedDataSuffix(v *fsm.State, node string) string {
 	for _, row := range v.RowsOn(node) {
 		sv, _ := v.Service(row.Service)
 		switch {
-		case len(v.RowVolumes(row)) > 0:
+		case len(v.RowVolumes(row)) > 0, isPinnedByImageData(v, row):
 		case !isEvicted(v, sv, row):
 			pinned = append(pinned, fmt.Sprintf("%s/%d (volume %s)", row.Service, row.Number, pinningVolume(v, sv, row)))
 		case sharedStoragePeer(v, node) == "" && leftBehind == "":
@@ -505,7 +505,7 @@ func drainedDataSuffix(v *fsm.State, node string) string {
 		text += fmt.Sprintf("; kept in place with data that cannot move: %s: %s", joinNames(pinned), fix)
 	}
 
-	return text + leftBehind
+	return text + pinnedImageDataSuffix(v, node) + leftBehind
 }
 
 // maxListed is the maximum number of names in a message.

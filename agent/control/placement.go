@@ -203,7 +203,7 @@ func labelMismatches(v *fsm.State) map[nodeService]bool {
 // another node has them. Rows with volumes stay with their data.
 func violatesLabels(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
 	n, _ := v.Node(row.Node)
-	if n.Matches(sv.Spec) || hasData(v, sv.Spec) {
+	if n.Matches(sv.Spec) || staysWithData(v, sv, row) {
 		return false
 	}
 	return slices.ContainsFunc(v.Nodes, func(o fsm.Node) bool {

@@ -122,7 +122,7 @@ func (s nodeSizes) compareLoad(a string, onA int, b string, onB int) int {
 func (sr *scheduler) nodeWithMoreMemory(sv fsm.Service, row fsm.Container) (string, bool) {
 	limit := sv.Spec.Resources.PlacementMemoryMiB()
 	raisesLimit := limit > sv.SpecOf(row).Resources.PlacementMemoryMiB()
-	if !raisesLimit || sr.memory.fit(row.Node, 0, keptRow) == hasCapacity || hasData(sr.view, sv.Spec) {
+	if !raisesLimit || sr.memory.fit(row.Node, 0, keptRow) == hasCapacity || staysWithData(sr.view, sv, row) {
 		return "", false
 	}
 	node, ok := sr.pickNodeExcluding(func(at nodeService) bool {

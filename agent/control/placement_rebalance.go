@@ -63,7 +63,7 @@ func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 
 			total[row.Node]++
 			perService[nodeService{row.Node, row.Service}]++
-			if steady && !stays && slices.Contains(nodes, row.Node) {
+			if steady && !stays && !row.HasImageData() && slices.Contains(nodes, row.Node) {
 				candidates = append(candidates, row)
 			}
 		}

@@ -331,7 +331,10 @@ func sharedStoragePeer(v *fsm.State, node string) string {
 // data is only on that node stays, and is managed as usual, until the data has moved.
 func isEvicted(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
 	n, _ := v.Node(row.Node)
-	return n.Leaving() && (pinningVolume(v, sv, row) == "" || sharedStoragePeer(v, row.Node) != "")
+	if !n.Leaving() || isPinnedByImageData(v, row) {
+		return false
+	}
+	return pinningVolume(v, sv, row) == "" || sharedStoragePeer(v, row.Node) != ""
 }
 
 // awaitsNodeReason returns why a row on a lost node is not replaced on another node, or "".

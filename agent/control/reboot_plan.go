@@ -285,6 +285,8 @@ func previewRows(v *fsm.State, node string, now int64) RebootStep {
 				stays = append(stays, name)
 				if volume := pinningVolume(v, sv, row); volume != "" {
 					reason = "volume " + volume + " stays"
+				} else if isPinnedByImageData(v, row) {
+					reason = "its data in the image's VOLUME " + row.ImageData + " stays"
 				}
 			case v.StopsFirst(sv.Spec) && len(rows) == 1:
 				step.Pauses = append(step.Pauses, sv.Name+" each time it moves: it stops before its replacement starts")

@@ -144,7 +144,8 @@ func (s replicaSet) nextNode(v *fsm.State, p *scheduler, rebalance rebalanceMove
 	case s.followsVolumes(v, row, owner):
 		node, ok = p.nodeFor(next)
 		return node, fmt.Sprintf("moving from node %s to %s, which has its volumes", row.Node, node), ok
-	case p.unfit[nodeService{row.Node, row.Service}] != 0 && !hasData(v, next.spec) && p.hasOtherCandidate(row.Node, row.Service):
+	case p.unfit[nodeService{row.Node, row.Service}] != 0 && !staysWithData(v, s.service, row) &&
+		p.hasOtherCandidate(row.Node, row.Service):
 		node, _ = p.pickFitNode(row)
 		if n.Impaired {
 			return node, fmt.Sprintf("%s; moving to %s because %s is impaired", reason, node, row.Node), true

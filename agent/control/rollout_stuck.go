@@ -139,7 +139,7 @@ func stuckRowReason(v *fsm.State, sv fsm.Service, row fsm.Container) string {
 	}
 
 	image, _ := v.Image(sv.Newest().ImageKey())
-	if pull := image.On(row.Node); isOutdated && pull.Failed && hasData(v, sv.Spec) {
+	if pull := image.On(row.Node); isOutdated && pull.Failed && staysWithData(v, sv, row) {
 		return fmt.Sprintf("%s has the service's data, and cannot get the image: %s", row.Node, pull.Reason)
 	}
 

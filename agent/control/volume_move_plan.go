@@ -47,7 +47,7 @@ func planMoves(v *fsm.State, now int64) []Action {
 
 		mustLeaveOwner := owner.Drained() || isDown(owner.Status)
 		needsMove := mustLeaveOwner || split[r.Key]
-		if !needsMove || r.Moving() || r.Missing {
+		if !needsMove || r.Moving() || r.Missing || movesImageDataUser(v, r) {
 			continue
 		}
 

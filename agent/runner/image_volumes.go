@@ -16,7 +16,8 @@ import (
 // VolumeDir/.image-volumes/NODE/SERVICE/NUMBER. The engine fills these directories; the runner frees them.
 const (
 	imageVolumesDir = ".image-volumes"
-	// imageVolumeRetention is how long they are kept after the node last had the row.
+	// imageVolumeRetention is how long they are kept after the node last had the row. What containers have
+	// written stays for as long as the service exists.
 	imageVolumeRetention = 24 * time.Hour
 	volumeSweepInterval  = 30 * time.Second
 	// unusedMarker is a file in a row's directory. Its modification time is when the row was first
@@ -85,11 +86,16 @@ func (r *Runner) sweepImageVolumes(snap passSnapshot, busy map[rowKey]bool) {
 	r.sweeper.next = snap.now.Add(volumeSweepInterval)
 
 	dir := filepath.Join(r.cfg.VolumeDir, imageVolumesDir, r.cfg.Node)
-	expired, err := expireImageVolumes(dir, snap.now, func(k rowKey) bool {
+	inUse := func(k rowKey) bool {
 		_, exists := snap.view.Service(k.service)
 		stopped := exists && len(snap.view.Rows(k.service)) == 0
 		return stopped || snap.row(k) != nil || len(snap.present[k]) > 0 || busy[k]
-	})
+	}
+	isWanted := func(service, volumeDir string) bool {
+		_, exists := snap.view.Service(service)
+		return exists && r.cfg.HasDataAt != nil && r.cfg.HasDataAt(volumeDir)
+	}
+	expired, err := expireImageVolumes(dir, snap.now, inUse, isWanted)
 
 	services, _ := os.ReadDir(dir) // it exists only once there has been such a volume
 	for _, e := range services {
@@ -123,7 +129,8 @@ func (r *Runner) sweepImageVolumes(snap passSnapshot, busy map[rowKey]bool) {
 
 // expireImageVolumes checks each row's directory below dir, and returns the rows whose data it has
 // moved to the trash.
-func expireImageVolumes(dir string, now time.Time, inUse func(rowKey) bool) (expired []rowKey, err error) {
+func expireImageVolumes(dir string, now time.Time, inUse func(rowKey) bool,
+	isWanted func(service, volumeDir string) bool) (expired []rowKey, err error) {
 	rows, err := fs.Glob(os.DirFS(dir), "[^.]*/*")
 	for _, row := range rows {
 		number, nerr := strconv.Atoi(filepath.Base(row))
@@ -139,7 +146,9 @@ func expireImageVolumes(dir string, now time.Time, inUse func(rowKey) bool) (exp
 			continue
 		}
 
-		trashed, rerr := expireRow(rowDir, filepath.Join(dir, trashDir), now)
+		trashed, rerr := expireRow(rowDir, filepath.Join(dir, trashDir), now, func(volume fs.DirEntry) bool {
+			return volume.IsDir() && isWanted(k.service, filepath.Join(rowDir, volume.Name()))
+		})
 		err = errors.Join(err, rerr)
 		if trashed {
 			expired = append(expired, k)
@@ -150,8 +159,8 @@ func expireImageVolumes(dir string, now time.Time, inUse func(rowKey) bool) (exp
 }
 
 // expireRow removes the empty volumes of an unused row immediately, and moves the others to the
-// trash after imageVolumeRetention.
-func expireRow(dir, trash string, now time.Time) (trashed bool, err error) {
+// trash after imageVolumeRetention. If one is still wanted then, that time begins again.
+func expireRow(dir, trash string, now time.Time, isWanted func(fs.DirEntry) bool) (trashed bool, err error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return false, err
@@ -175,6 +184,9 @@ func expireRow(dir, trash string, now time.Time) (trashed bool, err error) {
 	}
 	if err != nil || now.Sub(info.ModTime()) < imageVolumeRetention {
 		return false, err
+	}
+	if slices.ContainsFunc(withData, isWanted) {
+		return false, os.Chtimes(marker, now, now)
 	}
 	if err := os.MkdirAll(trash, 0o700); err != nil {
 		return false, err

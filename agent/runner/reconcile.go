@@ -90,6 +90,7 @@ func (r *Runner) pass(ctx context.Context) (time.Duration, error) {
 	r.reconcileSpares(ctx, snap, spares)
 	r.reconcileKept(ctx, snap, kept)
 	r.sweepImageVolumes(snap, busy)
+	r.reportImageData(ctx, snap)
 
 	r.pruneRowStates(func(k rowKey) bool {
 		_, wanted := snap.rows[k]

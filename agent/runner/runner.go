@@ -63,6 +63,8 @@ type Config struct {
 	PrepareVolumes func(spec appspec.Spec, number int) error
 	// HasData reports whether containers have written to a replica's volume. It may be nil.
 	HasData func(key string) bool
+	// HasDataAt is HasData for the directory of an image's VOLUME. It may be nil.
+	HasDataAt func(dir string) bool
 	// ExtractBundle creates a copy of a bundle at dest with that time, unless dest exists.
 	ExtractBundle func(ctx context.Context, digest, dest string, modified time.Time) (bundles.Permissions, error)
 	// CrashLogDir is the directory for crash logs. If it is empty, none are saved.
@@ -136,6 +138,7 @@ type Runner struct {
 	pins         pinTracker
 	kept         keptTracker
 	sweeper      volumeSweeper
+	imageData    imageDataReporter
 	witness      exitWitness
 	gate         volumeGate
 	changed      changedServices

@@ -228,5 +228,5 @@ func standbyRepairAdvice(v *fsm.State, key string) string {
 		return fmt.Sprintf("no new copy can repair it now: %v", err)
 	}
 	return fmt.Sprintf("no backup is made from the damaged copy; the next copy, or 'orchctl volume backup %s', "+
-		"replaces it with the present data, so first restore what you need of it with --as NEW", key)
+		"replaces it with the present data; until then, you can restore what you need of it with --as NEW", key)
 }

@@ -171,7 +171,7 @@ func (t *standbyTarget) fillSlots(ctx context.Context, cluster string) error {
 
 func (t *standbyTarget) lockSlot(ctx context.Context, cluster string, b fsm.BackupRecord) (*volumedir.StandbySlot, error) {
 	for {
-		slot, err := t.Store.WriteStandby(cluster, b.Key, b.Run)
+		slot, err := t.tryLockSlot(cluster, b)
 		if !errors.Is(err, volumedir.ErrBusy) {
 			return slot, err
 		}
@@ -182,6 +182,13 @@ func (t *standbyTarget) lockSlot(ctx context.Context, cluster string, b fsm.Back
 		case <-time.After(slotRetry):
 		}
 	}
+}
+
+func (t *standbyTarget) tryLockSlot(cluster string, b fsm.BackupRecord) (*volumedir.StandbySlot, error) {
+	if err := t.Store.KeepStandby(cluster, b); err != nil {
+		return nil, err
+	}
+	return t.Store.WriteStandby(cluster, b.Key, b.Run)
 }
 
 func (t *standbyTarget) report(ctx context.Context) {

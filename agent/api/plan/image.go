@@ -24,11 +24,32 @@ func ImageVolumeWarnings(spec appspec.Spec, paths []string) (warnings []string) 
 		}
 		name := unusedVolumeName(spec.Name, names)
 		names = append(names, name)
-		warnings = append(warnings, fmt.Sprintf("the image's VOLUME %s is not in a volume, so each container has its own data there and loses it when it is scaled down or moves to another node, "+
-			"which orch may do by itself to balance the nodes: "+
-			"to keep it, add 'volumes: [{name: %s, target: %s}]' (Compose: '%s:%s')", target, name, target, name, target))
+		warnings = append(warnings, fmt.Sprintf("the image's VOLUME %s is not in a volume, so each container has its own "+
+			"data there, which has no backup and cannot move; a container that writes there is updated stop-first, and "+
+			"holds up drains: for data that can move, add 'volumes: [{name: %s, target: %[1]s}]' (Compose: '%[2]s:%[1]s')",
+			target, name))
 	}
 	return warnings
+}
+
+func stopsFirstForImageData(v *fsm.State, spec appspec.Spec) bool {
+	sv, _ := v.Service(spec.Name)
+	return v.StopsFirstForImageData(sv)
+}
+
+// checkLeavesNoImageData refuses to take the users of a volume away from what they have written to a VOLUME of their
+// image.
+func checkLeavesNoImageData(v *fsm.State, key, to string) error {
+	for _, row := range v.VolumeRows(key) {
+		n, _ := v.Node(row.Node)
+		isGivenUp := n.AbandonData || n.Status == fsm.NodeDead || n.Status == fsm.NodeLeft
+		if row.HasImageData() && row.Node != to && !isGivenUp {
+			return fmt.Errorf("%w: %s/%d would move with volume %s, and leave its data in the image's VOLUME %s on %s: "+
+				"mount a volume there, or a tmpfs if it needs no data", fsm.ErrVolumeConflict, row.Service, row.Number,
+				key, row.ImageData, row.Node)
+		}
+	}
+	return nil
 }
 
 // takesOverImageVolume reports whether a volume gets the data of the image's VOLUME at its target.

@@ -156,7 +156,7 @@ func (p *Plan) runsBefore() bool { return p.Before != nil && p.Before.Runs }
 // planRows describes what happens to the containers of an existing service. With renew, all are
 // replaced. Otherwise only those that have a published port are.
 func (p *Plan) planRows(v, after *fsm.State, spec appspec.Spec, renew bool) {
-	stopsFirst := p.Worker || after.StopsFirst(spec)
+	stopsFirst := p.Worker || after.StopsFirst(spec) || stopsFirstForImageData(after, spec)
 	highest, replaced := 0, 0
 	for _, c := range v.Rows(spec.Name) {
 		highest = max(highest, c.Number)

@@ -23,6 +23,8 @@ type MovePlan struct {
 	Pauses []string `json:"pauses"`
 	// TargetHasData is set if the target has a directory of this name with files in it.
 	TargetHasData bool `json:"target_has_data"`
+	// KeptCopy says where the standby copy of abandoned data goes once the next one has replaced it.
+	KeptCopy string `json:"kept_copy,omitempty"`
 	// After is less than the move's ID and its resulting epoch, and at least those of earlier
 	// moves.
 	After uint64 `json:"after"`
@@ -61,6 +63,9 @@ func Move(v *fsm.State, c fsm.MoveVolume) (MovePlan, error) {
 		Volume: recordInfo(v, record), To: c.To, Copies: moved.Moving(), Along: []string{}, Pauses: []string{},
 		TargetHasData: hasDataAt(v, c.Key, c.To), After: v.Applied,
 	}
+	if b, _ := next.BackupRecord(next.BackupKey(c.Key)); c.Abandon && b.KeepsCopy(b.Standby.ID) && !b.Standby.Missing {
+		plan.KeptCopy = fsm.KeptCopyPlace(b.Key, b.Standby)
+	}
 	if record.Moving() && moved.Moving() {
 		plan.After = record.Move.ID - 1
 	}
@@ -72,6 +77,9 @@ func Move(v *fsm.State, c fsm.MoveVolume) (MovePlan, error) {
 
 	for _, member := range group {
 		if err := checkLabels(v, member.Name(), c.To); err != nil {
+			return MovePlan{}, err
+		}
+		if err := checkLeavesNoImageData(v, member.Key, c.To); err != nil && !c.Abandon {
 			return MovePlan{}, err
 		}
 		if err := v.CheckReplicaTarget(member.Key, c.To); err != nil && !v.SameLocation(record.Node, c.To) {

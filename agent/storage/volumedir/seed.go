@@ -53,10 +53,10 @@ func listFiles(dir string, limit int) (listing, error) {
 const maxSeedFiles = 10_000
 
 // RecordSeed notes that the new volume at path starts with its image's files, which are in the
-// directory files. It ignores all but the volumes of replicas.
+// directory files. It ignores all but the volumes of replicas, and the VOLUMEs that no volume stores.
 func (s Store) RecordSeed(path, files string) error {
-	key := filepath.Base(path)
-	if _, replica, ok := appspec.ParseVolumeKey(key); !ok || replica == 0 || path != s.Path(key) {
+	seedFile := s.seedFile(path)
+	if seedFile == "" {
 		return nil
 	}
 	seed, err := listFiles(files, maxSeedFiles)
@@ -67,22 +67,37 @@ func (s Store) RecordSeed(path, files string) error {
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(filepath.Join(s.Dir, seedsDir), 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Dir(seedFile), 0o700); err != nil {
 		return err
 	}
-	return disk.WriteAtomically(filepath.Join(s.Dir, seedsDir, key), content)
+	return disk.WriteAtomically(seedFile, content)
+}
+
+// seedFile returns the file that describes the initial files of the directory at path, or "" if nobody needs that.
+func (s Store) seedFile(path string) string {
+	parent, name := filepath.Split(path)
+	if path != s.Path(name) {
+		return filepath.Join(parent, "."+name+".seed") // it is deleted together with the VOLUMEs of its row
+	}
+	if _, replica, ok := appspec.ParseVolumeKey(name); !ok || replica == 0 {
+		return ""
+	}
+	return filepath.Join(s.Dir, seedsDir, name)
 }
 
 // HasData reports whether a replica's volume has files other than those from its image. A
 // directory that cannot be read has data.
-func (s Store) HasData(key string) bool {
-	if _, err := os.Stat(s.Path(key)); errors.Is(err, fs.ErrNotExist) {
+func (s Store) HasData(key string) bool { return s.HasDataAt(s.Path(key)) }
+
+// HasDataAt is HasData for any directory that RecordSeed accepts.
+func (s Store) HasDataAt(path string) bool {
+	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return false
 	}
 	var seed listing
-	if content, err := os.ReadFile(filepath.Join(s.Dir, seedsDir, key)); err == nil {
+	if content, err := os.ReadFile(s.seedFile(path)); err == nil {
 		_ = json.Unmarshal(content, &seed) // without a seed, every file is data
 	}
-	found, err := listFiles(s.Path(key), seed.Files)
+	found, err := listFiles(path, seed.Files)
 	return err != nil || (found.Files > 0 && found != seed)
 }

@@ -188,7 +188,15 @@ func (s Store) sweepStandby(v *fsm.State) error {
 		if v.HoldsCheckpoint(s.Node, e.Name()) {
 			continue
 		}
+
 		b, _ := v.BackupRecord(e.Name())
+		if keepErr := s.KeepStandby(v.ClusterID, b); keepErr != nil {
+			if !errors.Is(keepErr, ErrBusy) {
+				err = errors.Join(err, keepErr)
+			}
+			continue
+		}
+
 		_, _, declared := v.BackupOwner(e.Name())
 		// The next attempt continues with what a failed one has copied.
 		if b.Standby.Node != s.Node && b.Run.To != s.Node && (b.FailedOn != s.Node || !declared) {

@@ -15,7 +15,7 @@ import (
 )
 
 // expiry is how long a directory that was set aside is kept. It is the last part of the directory's
-// name.
+// name. A directory with any other ending, such as a standby copy, is kept forever.
 type expiry string
 
 const (

@@ -303,7 +303,14 @@ func (*previewTarget) isDisposable() bool { return true }
 func (a *previewTarget) afterBuild() error { return a.wakePreview() }
 
 func (a *previewTarget) deploy(c change) error {
-	for _, warning := range lostSeedWarnings(c.specs, c.plans) {
+	ctx, cancel := a.requestContext()
+	defer cancel()
+	owners, err := a.readOwners(ctx)
+	if err != nil {
+		return err
+	}
+
+	for _, warning := range lostSeedWarnings(c.specs, c.plans, owners.Level) {
 		fmt.Fprintln(a.Stderr, "warning:", warning)
 	}
 	if err := a.projectTarget.deploy(c); err != nil || !a.waits() {
@@ -429,11 +436,9 @@ func (a *previewTarget) beforeBuild(specs []appspec.Spec, plans []Result) ([]Res
 	return a.planSpecs(specs)
 }
 
-var scratchDirectoryRE = regexp.MustCompile(`^(/var)?/(tmp|run|dev|cache|log)(/|$)`)
-
 // lostSeedWarnings names the stores that a run may seed and that a sleep empties, because waking repeats no
 // run. A store is a database, or a service that a run depends on and that needs no other.
-func lostSeedWarnings(specs []appspec.Spec, plans []Result) (warnings []string) {
+func lostSeedWarnings(specs []appspec.Spec, plans []Result, level int) (warnings []string) {
 	hasRun := func(s appspec.Spec) bool { return s.RunOnce || len(s.Before) > 0 }
 	seeded, anyRun := map[string]bool{}, slices.ContainsFunc(specs, hasRun)
 	for _, s := range slices.Backward(specs) { // dependencies come first
@@ -449,8 +454,9 @@ func lostSeedWarnings(specs []appspec.Spec, plans []Result) (warnings []string) 
 
 		mayBeSeededDatabase := compose.IsStatefulImage(s.Image) && anyRun
 		isStore := mayBeSeededDatabase || (seeded[s.Name] && !needsServer)
-		inMemory := slices.DeleteFunc(slices.Clone(s.Tmpfs), scratchDirectoryRE.MatchString)
-		keepsData := len(s.Volumes) > 0 && len(inMemory) == 0
+		inMemory := slices.DeleteFunc(slices.Clone(s.Tmpfs), appspec.IsScratchDirectory)
+		keepsContainer := s.Source.Compose && level >= fsm.SafeDefaultsLevel
+		keepsData := (len(s.Volumes) > 0 || keepsContainer) && len(inMemory) == 0
 		if s.RunOnce || !isStore || keepsData {
 			continue
 		}

@@ -318,7 +318,7 @@ func TestPreviewUpWarnsOfSeedsThatASleepLoses(t *testing.T) {
   web: {image: web, depends_on: {seed: {condition: service_completed_successfully}}}`
 	for name, c := range map[string]struct{ services, want string }{
 		"tmpfs":      {`db: {image: store, tmpfs: [/run, /store]}, ` + seed, "db-data:/store"},
-		"no volume":  {`db: {image: store}, ` + seed, "db-data:/ITS/DATA/DIRECTORY"},
+		"no volume":  {`db: {image: store}, ` + seed, ""},
 		"log volume": {`db: {image: store, tmpfs: [/store], volumes: [/logs]}, ` + seed, "db-data:/store"},
 		"indirect":   {`db: {image: api, depends_on: [kv]}, kv: {image: kv, tmpfs: [/kv]}, ` + seed, "kv-data:/kv"},
 		"before":     {`db: {image: postgres, tmpfs: [/pg]}, web: {image: web, x-orch: {before: [seed]}}`, "db-data:/pg"},

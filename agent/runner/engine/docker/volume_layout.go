@@ -27,6 +27,8 @@ type VolumeConfig struct {
 	// Seeded is called with the path of a new volume and a directory that has its files from the
 	// image. The first call comes before that path exists. It may be nil.
 	Seeded func(volume, files string) error
+	// HasData reports whether a directory of KeepIn differs from what Seeded was given. It may be nil.
+	HasData func(dir string) bool
 }
 
 func (c VolumeConfig) keepDir(labels map[string]string) string {

@@ -14,7 +14,8 @@ import (
 
 const defaultDrainDeadline = 10 * time.Minute
 
-const abandonHelp = "Leave behind the data of volumes that have no scope, and images that no other node has"
+const abandonHelp = "Leave behind the data of volumes that have no scope and of images' VOLUMEs, " +
+	"and images that no other node has"
 
 // Drain returns 'orchctl drain'.
 func (a Commands) Drain() *cobra.Command {

@@ -163,10 +163,6 @@ func printRebootPlan(w io.Writer, steps []api.RebootStep) {
 			cli.Fprintf(w, "   warning: %s\n", risk)
 		}
 	}
-
-	if slices.ContainsFunc(steps, func(step api.RebootStep) bool { return len(step.Moves)+len(step.Pauses) > 0 }) {
-		fmt.Fprintln(w, "note: containers keep only the volumes in 'orchctl volume ls'; one that moves loses any other VOLUME of its image")
-	}
 }
 
 // watchReboot waits for the end of a reboot. A node that has just booted may report a state from before index.

@@ -23,8 +23,8 @@ func WarnOfLostWayBack(ctx context.Context, stderr io.Writer, c *api.Client, ser
 	for _, project := range projects {
 		if list, _ := c.Deployments(ctx, project); slices.ContainsFunc(list, api.DeploymentInfo.HasWayBack) {
 			fmt.Fprintf(stderr, "warning: this ends the way back of project %s for the removed services: no rollback "+
-				"returns them to an earlier deployment, even after you apply them again; to keep it, "+
-				"use 'orchctl stop' or 'orchctl restart' instead\n", project)
+				"returns them to an earlier deployment, even after you apply them again; checkpoints and backups stay; "+
+				"to keep the revisions too, use 'orchctl stop' or 'orchctl restart' instead\n", project)
 		}
 	}
 }

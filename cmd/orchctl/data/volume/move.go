@@ -125,6 +125,10 @@ func (a invocation) describeAbandon(plan api.MovePlan) {
 		fmt.Fprintf(a.Stderr, "%s has no data under that name: the volume starts empty.\n", plan.To)
 	}
 
+	if plan.KeptCopy != "" {
+		fmt.Fprintf(a.Stderr, "The standby copy is kept: 'orchctl volume restore' reads it until the next copy, "+
+			"and then it goes to %s.\n", plan.KeptCopy)
+	}
 	if len(plan.Pauses) > 0 {
 		fmt.Fprintf(a.Stderr, "Affected services: %s.\n", strings.Join(plan.Pauses, ", "))
 	}

@@ -1,0 +1,117 @@
+package control
+
+import (
+	"strings"
+	"testing"
+
+	"orch/fsm"
+	"orch/fsm/appspec"
+)
+
+// runWithImageData runs a service until it has settled. If written is set, its rows then have data in /store.
+func runWithImageData(t *testing.T, spec appspec.Spec, written bool) *volumeModel {
+	w := newVolumeModel(t, false, spec)
+	w.runUntil("it runs", w.settled)
+	if written {
+		w.reportImageData()
+	}
+	return w
+}
+
+func (m *volumeModel) reportImageData() {
+	for _, row := range m.s.Containers {
+		m.tryApply(fsm.ReportImageData{Node: row.Node, Service: row.Service, Number: row.Number, Created: row.Created,
+			Path: "/store"})
+	}
+}
+
+func TestDrainLeavesImageDataOnlyWhenAbandoned(t *testing.T) {
+	for name, spec := range map[string]appspec.Spec{
+		"one container":   dataSpec("db", "", 1),
+		"replicas":        dataSpec("db", "", 3),
+		"beside a volume": dataSpec("db", appspec.ScopeCluster, 1, "config"),
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := runWithImageData(t, spec, true)
+			w.drain("a", false)
+			w.run(600)
+			if len(w.s.RowsOn("a")) != 1 || !w.upcomingContains("VOLUME of the image: db/1 (/store)") {
+				t.Fatalf("want db/1 to stay on a, and status to say why\n%s", w.dump())
+			}
+
+			w.drain("a", true)
+			w.runUntil("a is empty", w.settled)
+		})
+	}
+}
+
+func TestUnwrittenImageVolumeHoldsUpNoDrain(t *testing.T) {
+	w := runWithImageData(t, dataSpec("db", "", 1), false)
+	w.drain("a", false)
+	w.runUntil("a is empty", w.settled)
+}
+
+func TestUpdateStartsNoContainerWithoutTheImageData(t *testing.T) {
+	for name, c := range map[string]struct {
+		written     bool
+		order       string
+		wantStandIn bool
+	}{
+		"written":           {true, "", false},
+		"not written":       {false, "", true},
+		"asked start-first": {true, appspec.StartFirst, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			spec := dataSpec("db", "", 1)
+			spec.Rollout.Order = c.order
+			w := runWithImageData(t, spec, c.written)
+
+			spec.Image = "y"
+			w.tryApply(fsm.PutService{Spec: spec})
+			hadStandIn := false
+			w.runUntil("it is updated", func() bool {
+				hadStandIn = hadStandIn || len(w.s.Containers) > 1
+				return w.settled()
+			})
+
+			row := w.s.Containers[0]
+			if hadStandIn != c.wantStandIn || row.Number != 1 || row.Node != "a" || row.HasImageData() != c.written {
+				t.Errorf("had a stand-in = %t, want %t, and db/1 still on a\n%s", hadStandIn, c.wantStandIn, w.dump())
+			}
+		})
+	}
+}
+
+func TestRebalancingMovesNoImageData(t *testing.T) {
+	for _, written := range []bool{true, false} {
+		spec := dataSpec("db", "", 3)
+		spec.Rollout.Order = appspec.StartFirst
+		w := runWithImageData(t, spec, false)
+		w.drain("b", false)
+		w.runUntil("b is empty", w.settled)
+		if written {
+			w.reportImageData()
+		}
+
+		w.tryApply(fsm.DrainNode{ID: "b"})
+		w.run(600)
+		if moved := len(w.s.RowsOn("b")) > 0; moved == written {
+			t.Errorf("with data = %t: a container moved = %t\n%s", written, moved, w.dump())
+		}
+	}
+}
+
+func TestRebootPausesAContainerWithImageData(t *testing.T) {
+	w := runWithImageData(t, dataSpec("db", "", 1), true)
+	w.drain("a", false)
+	step := previewRows(w.s, "a", w.now)
+	if len(step.Moves) > 0 || len(step.Pauses) != 1 || !strings.Contains(step.Pauses[0], "VOLUME /store stays") {
+		t.Errorf("step = %+v, want db to pause with its data", step)
+	}
+}
+
+func TestContainerWithImageDataIsRepairedElsewhereIfItsNodeIsLost(t *testing.T) {
+	w := runWithImageData(t, dataSpec("db", "", 1), true)
+	w.setStatus("a", fsm.NodeDead)
+	w.runUntil("it runs on another node", func() bool { return w.settled() && len(w.s.RowsOn("a")) == 0 })
+}
