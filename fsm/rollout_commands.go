@@ -108,6 +108,7 @@ func (d *draft) addRevision(s *Service, r Revision) {
 	r.At = d.Stamp
 	r.Outcome = Rolling
 	d.carryOverReadiness(*s, r)
+	s.Manual = d.manualScaleAt(*s, r)
 
 	var firstResponse FirstResponse
 	s.Revisions = slices.Clone(s.Revisions)
@@ -124,9 +125,6 @@ func (d *draft) addRevision(s *Service, r Revision) {
 	s.Spec = r.Spec
 	d.noteFirstResponse(s, firstResponse)
 	s.RolledBackImages = filter(s.RolledBackImages, func(i RolledBackImage) bool { return i.Key != r.ImageKey() })
-	if s.Manual != 0 {
-		s.Manual = min(max(s.Manual, s.Spec.Scale.Min), s.Spec.Scale.Max)
-	}
 
 	for i := 0; i < len(s.Revisions)-1 && len(s.Revisions) > MaxRevisions; {
 		if d.revisionNeeded(s, i) {

@@ -27,10 +27,10 @@ func (m ManualScale) apply(d *draft) (any, error) {
 		return nil, err
 	}
 
-	sc := s.Spec.Scale
-	if m.Count != 0 && (m.Count < sc.Min || m.Count > sc.Max) {
+	lowest, highest := d.ManualRange(Revision{Spec: s.Spec, Marks: s.Newest().Marks})
+	if m.Count != 0 && (m.Count < lowest || m.Count > highest) {
 		return nil, fmt.Errorf("%w: invalid number of replicas %d: %s allows %d to %d; choose a number in that range, or change scale.min or scale.max and apply the file",
-			ErrOutOfRange, m.Count, m.Service, sc.Min, sc.Max)
+			ErrOutOfRange, m.Count, m.Service, lowest, highest)
 	}
 	if s.Manual == m.Count {
 		return nil, nil

@@ -142,9 +142,7 @@ func (p PutService) put(d *draft) (any, error) {
 		d.usePreview(p.Spec.Project)
 
 		s := Service{Name: p.Spec.Name, Index: d.index, Turn: d.TurnFloor, Stopped: p.Stopped, StartPending: p.StartPending}
-		if p.Manual > 0 {
-			s.Manual = min(max(p.Manual, p.Spec.Scale.Min), p.Spec.Scale.Max)
-		}
+		s.Manual = max(p.Manual, 0) // addRevision limits it
 		if d.AtLevel() >= 2 {
 			s.Added = d.Stamp
 		}

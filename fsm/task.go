@@ -223,7 +223,7 @@ func (sv Service) FailedRun() (FinishedContainer, bool) {
 // Completed reports whether all containers of the newest build have exited successfully.
 func (sv Service) Completed() bool {
 	_, failed := sv.FailedRun()
-	return !failed && len(sv.FinishedContainers()) >= max(1, sv.Spec.Scale.Min, sv.Decision.Desired)
+	return !failed && len(sv.FinishedContainers()) >= max(1, sv.minReplicas(), sv.Decision.Desired)
 }
 
 // RowsWithFinished returns the rows of a service, followed by the former rows of its finished

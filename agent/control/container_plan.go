@@ -181,7 +181,7 @@ func (s replicaSet) planLastGoodPlacements(p *scheduler) (plan []Action) {
 		return nil
 	}
 
-	missing := min(s.wanted, good.Spec.Scale.Max) // it may not be made for more containers
+	missing := min(s.wanted, p.view.MaxReplicas(s.service, good)) // it may not be made for more containers
 	missing -= len(s.service.DownContainers(good.Build))
 	for _, row := range s.kept {
 		if !row.StandIn || row.Build == good.Build {

@@ -236,7 +236,8 @@ func wholeSeconds(d appspec.Duration) int64 { return int64(time.Duration(d) / ti
 // number cannot change.
 func ExplainScale(v *fsm.State, sv fsm.Service, now int64) string {
 	scale := sv.Spec.Scale
-	if scale.Min == scale.Max || sv.Stopped || sv.Removing {
+	isFixed := scale.Min == scale.Max && (sv.Manual == 0 || sv.Manual == scale.Max)
+	if isFixed || sv.Stopped || sv.Removing {
 		return ""
 	}
 	if volume, single := v.SingleWriter(sv.Spec); single {

@@ -92,7 +92,7 @@ func replicaSetDuringTask(v *fsm.State, sv fsm.Service, moves optionalMoves, now
 	sv.Spec = serving.Spec
 	sv.Revisions = append(slices.Clip(sv.Revisions), serving)
 	sv.Task = fsm.Task{}
-	sv.Decision.Desired = min(sv.Decision.Desired, serving.Spec.Scale.Max)
+	sv.Decision.Desired = min(sv.Decision.Desired, v.MaxReplicas(sv, serving))
 	s := replicaSetOf(v, sv, moves, now)
 	s.outdated = slices.DeleteFunc(s.outdated, func(row fsm.Container) bool { return row.Build != serving.Build })
 	return s

@@ -51,9 +51,11 @@ func (r *Runner) containerSpec(row fsm.Container, s appspec.Spec, replica int) (
 	setPriority(&out, project)
 	out.StopTimeout = time.Duration(max(s.Grace, sv.Spec.Grace))
 
-	if row.Number == 0 && s.HostnameIsOwnName() { // for a one-off command, that name must lead to the service
+	// For a one-off command, the service's name must lead to the service. Replicas must not share it as a host name.
+	isScaledOut := sv.Manual > s.Scale.Max && s.Hostname == s.NameInFile()
+	if isScaledOut || (row.Number == 0 && s.HostnameIsOwnName()) {
 		s.Hostname = ""
-		out.Hostname = s.HostnameOf(0)
+		out.Hostname = s.HostnameOf(row.Number)
 	}
 
 	if r.cfg.DNSConfigFor != nil {

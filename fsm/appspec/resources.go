@@ -28,6 +28,9 @@ func (s Scale) byLoad() bool { return s.Workers != 0 || s.InFlight != 0 || s.CPU
 // AllRequests in Scale.Count counts every request and connection, not only those under /api/.
 const AllRequests = "all"
 
+// MaxContainers is the highest Scale.Max.
+const MaxContainers = 500
+
 // DefaultMaxContainers is the default of Scale.Max.
 const DefaultMaxContainers = 10
 

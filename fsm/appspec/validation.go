@@ -70,7 +70,7 @@ func (s Spec) Validate() error {
 		checkDuration("health.silence", s.Health.Silence, time.Second, time.Hour)
 	}
 
-	checkRange("scale.max", int64(s.Scale.Max), 1, 500, "")
+	checkRange("scale.max", int64(s.Scale.Max), 1, MaxContainers, "")
 	checkRange("scale.min", int64(s.Scale.Min), 1, int64(max(s.Scale.Max, 1)), " (scale.max)")
 	if !s.Scale.byLoad() || s.Scale.RequestsPerContainer != 0 {
 		checkRange("scale.requests_per_container", int64(s.Scale.RequestsPerContainer), 1, 1e9, "")

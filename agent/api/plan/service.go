@@ -187,6 +187,8 @@ func (p *Plan) planRows(v, after *fsm.State, spec appspec.Spec, renew bool) {
 		p.Rows = append(p.Rows, row)
 	}
 
+	applied, _ := after.Service(spec.Name)
+	spec.Scale.Max = max(spec.Scale.Max, applied.Manual)
 	hasClients := !spec.RunOnce && !p.Worker
 	if p.Pause = stopsFirst && hasClients && pauses(spec, replaced, len(p.Rows)); p.Pause {
 		p.AvoidPause = avoidPause(after, spec, len(p.Rows))
@@ -242,6 +244,7 @@ func Notes(v *fsm.State, spec appspec.Spec, p Plan, imageNotes []fsm.CodedNote) 
 		fsm.NewNotes("shared-with", nil, sharedWithNote(v, spec)),
 		fsm.NewNotes("keep-alive", nil, keepAliveNote(spec, p)),
 		fsm.NewNotes("scale-target", nil, scaleTargetNote(spec, p)),
+		fsm.NewNotes("manual-scale", nil, manualScaleNote(v, spec)),
 		fsm.NewNotes("max-in-flight", nil, maxInFlightNote(v, spec, p)),
 		fsm.NewNotes("worker", nil, workerNote(v, spec, p)),
 		fsm.NewNotes("grace", nil, graceNote(v, spec, p)),

@@ -148,9 +148,6 @@ func clusterVolumeNote(before, after *fsm.State, spec appspec.Spec, r fsm.Volume
 	switch {
 	case after.Claimable(r):
 		note = "new; it is created on the node of its first container"
-		if spec.Scale.Min > 1 {
-			note += ", and all containers run there, so the service is down if that node is"
-		}
 	case r.Node == "":
 		return "the service waits because the location of its data is unknown: see 'orchctl status'"
 	case old.Node == "":
@@ -158,6 +155,7 @@ func clusterVolumeNote(before, after *fsm.State, spec appspec.Spec, r fsm.Volume
 	default:
 		note = "its data is on " + r.Node
 	}
+	note += oneNodeNote(after, spec, r)
 
 	for _, other := range mounted {
 		if r.Node != "" && other.Node != "" && !after.SameLocation(r.Node, other.Node) {
@@ -231,15 +229,4 @@ func UnscopedWarning(v *fsm.State, spec appspec.Spec, x appspec.Volume) string {
 	}
 
 	return fmt.Sprintf("%s. %s; for a cache, scope: node", risk, remedy)
-}
-
-// CheckSingleWriter refuses to scale a service above one container if it has a single-writer
-// volume.
-func CheckSingleWriter(v *fsm.State, sv fsm.Service, count int) error {
-	volume, single := v.SingleWriter(sv.Spec)
-	if !single || count <= 1 {
-		return nil
-	}
-	return fmt.Errorf("%w: %d containers of %s would write to the one directory of volume %s, which corrupts most databases. To run %[2]d anyway, set scale.max: %[2]d (Compose: deploy.replicas) and "+
-		"give the volume a scope: cluster (they share the directory), scope: node (each node has its own), or a new name and scope: replica (each container has its own)", fsm.ErrOutOfRange, count, sv.Name, volume)
 }

@@ -113,7 +113,7 @@ func (s *Server) scale(w http.ResponseWriter, r *http.Request) {
 		writeError(w, fmt.Errorf("%w: service %s is being deleted: apply its file to keep it", api.ErrBadRequest, name))
 		return
 	}
-	if err := plan.CheckSingleWriter(v, sv, body.Count); err != nil {
+	if err := plan.CheckScale(v, sv, body.Count); err != nil {
 		writeError(w, err)
 		return
 	}

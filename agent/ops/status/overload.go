@@ -153,6 +153,9 @@ func scalingObstacle(v *fsm.State, sv fsm.Service) (cause, advice string) {
 	}
 	if sv.Manual != 0 {
 		cause = fmt.Sprintf("it was scaled to %d by hand", sv.Manual)
+		if _, highest := v.ManualRange(sv.Newest()); sv.Manual >= scale.Max && highest > scale.Max {
+			return cause, fmt.Sprintf("run 'orchctl scale %s %d'", sv.Name, min(2*sv.Manual, highest))
+		}
 		return cause, fmt.Sprintf("run 'orchctl scale %s auto', which allows up to %d", sv.Name, scale.Max)
 	}
 	if v.ScaleLimiter()(sv, desired+1) <= desired {
@@ -174,20 +177,17 @@ func scalingObstacle(v *fsm.State, sv fsm.Service) (cause, advice string) {
 	return cause, adviseHigherMax(v, sv.Spec)
 }
 
-const (
-	workersMeaning  = ", where W is how many requests a container serves at once"
-	highestScaleMax = 500
-)
+const workersMeaning = ", where W is how many requests a container serves at once"
 
 // adviseHigherMax names only the keys to change, so that the others stay.
 func adviseHigherMax(v *fsm.State, spec appspec.Spec) string {
 	scale := spec.Scale
 	mayBeFixedOnPurpose := scale.Min == scale.Max && (len(spec.Volumes) > 0 || v.StopsFirst(spec))
-	if mayBeFixedOnPurpose || scale.Max >= highestScaleMax {
+	if mayBeFixedOnPurpose || scale.Max >= appspec.MaxContainers {
 		return "give each container more workers or a higher resources.cpus"
 	}
 
-	advice := fmt.Sprintf("write 'max: %d'", min(2*scale.Max, highestScaleMax))
+	advice := fmt.Sprintf("write 'max: %d'", min(2*scale.Max, appspec.MaxContainers))
 	if cmp.Or(scale.Workers, scale.InFlight, scale.CPU) == 0 {
 		return advice + " and 'workers: W' in its scale" + workersMeaning
 	}

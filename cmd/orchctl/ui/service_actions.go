@@ -36,12 +36,19 @@ func (p *preview) planScale(_ context.Context, s state) error {
 	}
 
 	count := *p.request.Count
+	isFixed := sv.Min == sv.Max // only the cluster knows whether that number is a limit
+	isOutOfRange := count < sv.Min || count > sv.Max
 	switch {
+	case count == 0 && isFixed:
+		p.Title = fmt.Sprintf("Return %s to the %s of its file", sv.Name, cli.Plural(sv.Max, "container"))
+		p.args = []string{"scale", sv.Name, "auto"}
+		p.effect("The number of containers follows its file again.")
+		p.accepted = fmt.Sprintf("Service %s is set to %s.", sv.Name, cli.Plural(sv.Max, "container"))
 	case count == 0:
 		p.Title, p.args = "Autoscale "+sv.Name, []string{"scale", sv.Name, "auto"}
 		p.effect("The number of containers follows the load, from %d to %d.", sv.Min, sv.Max)
 		p.accepted = fmt.Sprintf("Service %s is autoscaled.", sv.Name)
-	case count < sv.Min || count > sv.Max:
+	case count < 0 || (isOutOfRange && !isFixed):
 		return errorf("out_of_range", "invalid count %d: %s allows %d to %d; for another number, change scale.min or scale.max and apply the file",
 			count, sv.Name, sv.Min, sv.Max)
 	default:

@@ -98,7 +98,9 @@ func (d description) Write(w io.Writer, wide bool) {
 
 func (d description) writeConfig(w io.Writer) {
 	replicas := fmt.Sprint(d.Desired)
-	if d.Scaling != "" {
+	if d.Scaling != "" && d.Min == d.Max {
+		replicas += fmt.Sprintf(" (%d in its file)", d.Max)
+	} else if d.Scaling != "" {
 		replicas += fmt.Sprintf(" (%d to %d)", d.Min, d.Max)
 	} else if d.Min != d.Max {
 		replicas += fmt.Sprintf(" (%d to %d; %s)", d.Min, d.Max, d.ScaleReason)

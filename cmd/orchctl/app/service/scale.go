@@ -18,6 +18,10 @@ import (
 func (a Commands) Scale() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "scale SERVICE N|auto", Short: "Set the number of replicas, or return to autoscaling", Args: checkScaleArgs,
+		Long: `Set the number of replicas. It holds through updates, until 'auto' returns to what the file says.
+
+A Compose service takes any number, and a new deploy.replicas replaces it. A service with a range in
+scale takes a number in that range. A volume that allows one writer keeps its service at one replica.`,
 		Example: "  orchctl scale acts 5\n  orchctl scale acts auto",
 	}
 
@@ -39,10 +43,15 @@ func (a Commands) Scale() *cobra.Command {
 				return err
 			}
 			result := map[string]string{"service": args[0], "scale": args[1]}
-			if count == 0 {
-				return a.PrintState(unchanged, result, "service %s is autoscaled", args[0])
+			if count != 0 {
+				return a.PrintState(unchanged, result, "service %s is set to %s", args[0], cli.Plural(count, "replica"))
 			}
-			return a.PrintState(unchanged, result, "service %s is set to %s", args[0], cli.Plural(count, "replica"))
+
+			if spec, err := c.Spec(ctx, args[0], 0); err == nil && spec.Scale.Min == spec.Scale.Max {
+				return a.PrintState(unchanged, result, "service %s is set to the %s of its file",
+					args[0], cli.Plural(spec.Scale.Max, "replica"))
+			}
+			return a.PrintState(unchanged, result, "service %s is autoscaled", args[0])
 		})
 	})
 }

@@ -20,7 +20,10 @@ func withCurrentSettings(from, to *fsm.State) *fsm.State {
 		if old.Stopped && !old.Removing {
 			s.Stopped = true
 		}
-		s.Manual = min(s.Manual, s.Spec.Scale.Max)
+		if s.Manual != 0 {
+			lowest, highest := to.ManualRange(fsm.Revision{Spec: s.Spec, Marks: s.Newest().Marks})
+			s.Manual = min(max(s.Manual, lowest), highest)
+		}
 	}
 	return &out
 }
