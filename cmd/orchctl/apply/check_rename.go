@@ -64,6 +64,14 @@ func (o *outsideServices) read(ctx context.Context, c *api.Client, specs []appsp
 	return nil
 }
 
+// leaveOut forgets the services that are in the file, although the command does not apply them.
+func (o *outsideServices) leaveOut(unselected []appspec.Spec) {
+	for _, spec := range unselected {
+		o.notInFile = slices.DeleteFunc(o.notInFile, func(name string) bool { return name == spec.Name })
+		o.specs = slices.DeleteFunc(o.specs, func(s appspec.Spec) bool { return s.Name == spec.Name })
+	}
+}
+
 // checkRenames finds the other writers of the volumes that the specs begin to mount, and refuses one
 // that looks like the same service. One that the file skips counts too, because --prune keeps it running.
 func (a *applier) checkRenames(file specFile, specs []appspec.Spec) (err error) {
@@ -74,6 +82,7 @@ func (a *applier) checkRenames(file specFile, specs []appspec.Spec) (err error) 
 	if err = o.read(ctx, a.client, specs, file.skipped); err != nil {
 		return err
 	}
+	o.leaveOut(file.unselected)
 
 	var directories []string
 	for _, name := range file.binds.Volumes {
@@ -190,7 +199,7 @@ func sameProgram(spec, other appspec.Spec, built bool) bool {
 func (a *applier) addOutsideServices(file specFile, specs []appspec.Spec, plans []Result) {
 	for i, spec := range specs {
 		plans[i].OtherWriters = a.outside.warnings[spec.Name]
-		if i == 0 && !a.prune {
+		if i == 0 && !a.prune && len(a.named) == 0 {
 			plans[i].NotInFile = a.outside.notInFile
 		}
 		for _, other := range a.outside.specs {

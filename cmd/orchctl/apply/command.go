@@ -24,6 +24,9 @@ nearest compose.yaml or docker-compose.yml and its override file. Several Compos
 in the order of -f. Set orch's own keys under x-orch: in a Compose service. A service with build:
 is built by the docker command, pushed to the nodes, and updated only if its image has changed.
 
+With SERVICE, it applies only those services and their dependencies, and leaves the others as they
+are. Naming a service selects its profile.
+
 The command first shows a plan. New services are created immediately, and changes need confirmation
 or --yes. They are applied as a rolling update, which is rolled back if it does not become healthy.
 A service whose volume allows only one writer is stopped first. Before a migration or a new image,
@@ -87,28 +90,31 @@ func promptsOf(cmd *cobra.Command, session *cli.Session) prompts {
 func Command(session *cli.Session) *cobra.Command {
 	var o applyFlags
 	cmd := &cobra.Command{
-		Use: "apply [-f FILE]...", Short: "Create or update services from a spec or Compose file", Args: suggestFileFlag,
+		Use: "apply [-f FILE]... [SERVICE]...", Short: "Create or update services from a spec or Compose file",
+		Args: checkServiceArgs, ValidArgsFunction: completeServices,
 		SuggestFor: []string{"deploy", "up", "create", "update"},
 		Long:       applyHelp,
 		Example: `  orchctl apply
+  orchctl apply web worker
   orchctl apply -f compose.yaml -f compose.prod.yaml --env-file prod.env
   orchctl apply -f deploy/acts.yaml --yes --why 'release 7'
   orchctl apply -f - < acts.yaml`,
-		RunE: func(cmd *cobra.Command, _ []string) error {
+		RunE: func(cmd *cobra.Command, services []string) error {
 			if err := o.check(cmd); err != nil {
 				return err
 			}
 
+			o.source.input.Services = services
 			a, input, err := o.newApplier(cmd, session)
 			if err != nil {
-				return err
+				return suggestFileFlag(err, services)
 			}
 			defer a.disconnect()
 
 			if o.rehearseOnly || o.rehearseFirst {
 				return a.runRehearsal(input)
 			}
-			return a.run(input)
+			return suggestFileFlag(a.run(input), services)
 		},
 	}
 
@@ -177,14 +183,6 @@ func (o applyFlags) check(cmd *cobra.Command) error {
 			appspec.FormatDuration(o.checkpointTimeout))
 	}
 
-	return nil
-}
-
-// suggestFileFlag rejects arguments, which are probably a file name without -f.
-func suggestFileFlag(_ *cobra.Command, args []string) error {
-	if len(args) > 0 {
-		return fmt.Errorf("unexpected argument %q: to apply a file, run 'orchctl apply -f %[1]s'", args[0])
-	}
 	return nil
 }
 

@@ -19,6 +19,10 @@ import (
 // specFile holds the services of a file, under the names that the file gives them.
 type specFile struct {
 	specs []appspec.Spec
+	// named are the specs that the command names, if any. A Compose file also says which others those need.
+	named, needed []string
+	// unselected are the other specs, with their names in the cluster. It is set by selectServices.
+	unselected []appspec.Spec
 	// skipped names the services that a Compose file has but does not start.
 	skipped []string
 	// skippedNames has their names and aliases, by project.
@@ -85,6 +89,9 @@ func (a *applier) convert(in compose.Input) (file specFile, specs []appspec.Spec
 	if err == nil && a.declinesPort80(file) {
 		in.DeclinePort80 = true
 		convertAgain()
+	}
+	if err == nil {
+		specs, err = a.selectServices(&file, specs)
 	}
 	if err == nil {
 		specs, err = orderForApply(specs, file.builds)
@@ -160,11 +167,11 @@ func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]appspec.Sp
 	if isCompose, err := in.IsCompose(); err != nil {
 		return specFile{}, err
 	} else if !isCompose {
-		if file, err := parseNativeFiles(in.Files, in.ProjectName); err != nil {
+		if file, err := parseNativeFiles(in, in.ProjectName); err != nil {
 			return file, err
 		}
 		readCluster(nil)
-		return parseNativeFiles(in.Files, cmp.Or(a.scopedProject(), in.ProjectName))
+		return parseNativeFiles(in, cmp.Or(a.scopedProject(), in.ProjectName))
 	}
 
 	var running map[string]appspec.Spec
@@ -202,18 +209,19 @@ func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]appspec.Sp
 
 	return specFile{specs: p.Specs, skipped: p.Skipped, ownVolumes: p.OwnVolumes, anonymous: p.Anonymous, binds: p.Binds, builds: p.Builds,
 		externalVolumes: p.ExternalVolumes, skippedNames: p.SkippedNames, unaskedPort80: p.UnaskedPort80,
+		named: p.Named, needed: p.Needed,
 		dir: p.Dir, origins: p.Origins, origin: p.Origin, volumeOrigins: p.VolumeOrigins, running: running}, nil
 }
 
 // parseNativeFiles returns the services of all files, or the faults of all files. Unless project is
 // empty, they belong to it.
-func parseNativeFiles(files []compose.File, project string) (all specFile, err error) {
+func parseNativeFiles(in compose.Input, project string) (all specFile, err error) {
 	if project != "" {
 		err = fsm.ValidateProject(project, fsm.ProjectSettings{})
 	}
 
 	definedIn := map[string]string{}
-	for _, f := range files {
+	for _, f := range in.Files {
 		specs, fileErr := specfile.Parse(f.Name, f.Content)
 		err = errors.Join(err, fileErr)
 
@@ -234,6 +242,11 @@ func parseNativeFiles(files []compose.File, project string) (all specFile, err e
 		all.specs = append(all.specs, specs...)
 	}
 
+	if err != nil {
+		return all, err
+	}
+
+	all.named, err = findNamedSpecs(all.specs, in.Services)
 	return all, err
 }
 

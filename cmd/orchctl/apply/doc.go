@@ -5,6 +5,7 @@
 //
 //  1. lock.go locks the projects.
 //  2. convert.go turns the files into specs. project.go and name*.go give them their project and their names.
+//     select.go keeps the services that the command names.
 //  3. check*.go refuse what cannot work, and volume_*.go choose the data of new volumes.
 //  4. image_build.go builds and pushes the images, or image_promote.go takes those of another project.
 //  5. plan.go asks the cluster for the plans, and plan_table.go prints them. prune.go adds the deletions.

@@ -66,6 +66,7 @@ func (a *applier) plan(file specFile, specs []appspec.Spec, volumes imageVolumes
 
 	addNotes(plans, specs, file, draft.unbuilt)
 	a.addOutsideServices(file, specs, plans)
+	a.warnOfSkippedMigrations(file, specs, plans)
 	if a.projects.level >= fsm.SafeDefaultsLevel {
 		addMigrations(plans, specs, file.builds)
 	}

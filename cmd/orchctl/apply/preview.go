@@ -248,7 +248,7 @@ func (a *previewTarget) chooseParent(in compose.Input) (string, error) {
 
 	return selection.PreviewParent(ctx, a.Session, a.client, func() compose.Outline {
 		if isCompose, _ := in.IsCompose(); !isCompose {
-			file, _ := parseNativeFiles(in.Files, "") // convert reports the faults
+			file, _ := parseNativeFiles(in, "") // convert reports the faults
 			return compose.Outline{Project: cmp.Or(projectsOf(file.specs)...)}
 		}
 
@@ -404,7 +404,7 @@ func RemovePreview(ctx context.Context, session *cli.Session, c *api.Client, par
 
 // restarts reports whether a service gets a new revision even if nothing has changed.
 func (a *applier) restarts(service string) bool {
-	return a.force || slices.Contains(a.retried, service)
+	return (a.force && a.isNamed(service)) || slices.Contains(a.retried, service)
 }
 
 // beforeBuild returns plans that restart the preview's services whose run or before command has failed.

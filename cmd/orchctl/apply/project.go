@@ -180,7 +180,7 @@ func (a *applier) defineNames(file specFile, specs []appspec.Spec) error {
 
 	for _, project := range projectsOf(specs) {
 		names := slices.Clone(file.skippedNames[project])
-		for _, spec := range specs {
+		for _, spec := range slices.Concat(specs, file.unselected) {
 			if spec.Project == project {
 				names = append(names, spec.OwnNames()...)
 			}

@@ -61,6 +61,8 @@ type applier struct {
 	promotion   promotion // set by promote, or by the push of a rehearsal
 	// reported is set once the file's notes have been printed.
 	reported bool
+	// named has the services of the command line, by their names in the cluster.
+	named []string
 	// retried has the failed services that this run restarts.
 	retried []string
 	// deploying is set once the command may have changed a service.

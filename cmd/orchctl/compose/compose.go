@@ -30,12 +30,14 @@ type Project struct {
 	VolumeOrigins []VolumeOrigin
 
 	Specs []appspec.Spec // in dependency order
+	// Named are the Specs that Input.Services names, and Needed those and their dependencies.
+	Named, Needed []string
 	// Skipped names the services that are in the file but not in Specs, because their profiles are
 	// not active or they have no replicas.
 	Skipped []string
 	// SkippedNames has the names and aliases that the file gives those services, by project.
 	SkippedNames map[string][]string
-	// Chosen describes how each service is exposed, in the order of Specs.
+	// Chosen describes how each service is exposed, in the order of Specs. With Needed, it has only those.
 	Chosen []string
 	// UnaskedPort80 is the new service that gets port 80 although the file does not ask for it, if any.
 	UnaskedPort80 string
@@ -97,6 +99,8 @@ type Input struct {
 	// Profiles and ProjectName take precedence over COMPOSE_PROFILES and COMPOSE_PROJECT_NAME.
 	Profiles    []string
 	ProjectName string
+	// Services are those that the command names, if any. Their profiles are active.
+	Services []string
 	// Build builds images that could be pulled, too. NoBuild builds none, so sources may be absent.
 	Build, NoBuild bool
 	// DeclinePort80 gives port 80 to no new service that does not ask for it.
@@ -151,6 +155,7 @@ type converter struct {
 	secrets       []string // see secretValues
 
 	input     Input
+	selection selection
 	variables variables
 	work      workload
 	builds    []Build
@@ -185,55 +190,72 @@ func ReadFiles(ctx context.Context, in Input, readCluster func(services []appspe
 		return Project{}, errors.New("no Compose file was given")
 	}
 
-	r := &converter{file: in.Files[0].Name, input: in, noted: map[string]bool{}, built: map[string]bool{},
-		faultyLines: map[int]bool{}}
-	if !r.load(ctx) {
-		return Project{}, r.reportErrors()
+	var omitted []string
+	for {
+		r := &converter{file: in.Files[0].Name, input: in, noted: map[string]bool{}, built: map[string]bool{},
+			faultyLines: map[int]bool{}, selection: selection{omitted: omitted}}
+		project, err := r.convertFiles(ctx, readCluster)
+		if err == nil || len(r.selection.faulty) == 0 {
+			return project, err
+		}
+		omitted = append(omitted, r.selection.faulty...)
+	}
+}
+
+func (cr *converter) convertFiles(ctx context.Context, readCluster func([]appspec.Spec) Cluster) (Project, error) {
+	if !cr.load(ctx) {
+		return Project{}, cr.reportErrors()
+	}
+	if cr.selection.err != nil {
+		return Project{}, cr.selection.err
 	}
 
-	r.setCluster(readCluster)
-	loadErrors := len(r.errs)
-	skipped, skippedNames := r.skippedServices()
-	r.omitServicesWithoutReplicas()
-	r.dropPortsOfRunOnce()
-	r.withVolumes = r.runningWithVolumes()
+	cr.setCluster(readCluster)
+	loadErrors := len(cr.errs)
+	skipped, skippedNames := cr.skippedServices()
+	cr.omitServicesWithoutReplicas()
+	cr.dropPortsOfRunOnce()
+	cr.withVolumes = cr.runningWithVolumes()
 
-	out := Project{Name: r.project.Name, Skipped: skipped, SkippedNames: skippedNames, OwnVolumes: r.readVolumes()}
-	out.ExternalVolumes = r.externalVolumes()
-	out.Dir, out.Origins = r.project.WorkingDir, map[string]Origin{}
-	r.planNetworking()
-	out.Origin, out.VolumeOrigins = projectOrigin(r.givenProjectName(), out.Dir), r.volumeOrigins()
+	out := Project{Name: cr.project.Name, Skipped: skipped, SkippedNames: skippedNames, OwnVolumes: cr.readVolumes()}
+	out.ExternalVolumes = cr.externalVolumes()
+	out.Dir, out.Origins = cr.project.WorkingDir, map[string]Origin{}
+	cr.planNetworking()
+	out.Origin, out.VolumeOrigins = projectOrigin(cr.givenProjectName(), out.Dir), cr.volumeOrigins()
 
-	for _, s := range r.servicesInOrder() {
-		if spec, exposure, ok := r.convertService(s); ok {
+	for _, s := range cr.servicesInOrder() {
+		if spec, exposure, ok := cr.convertService(s); ok {
 			out.Specs, out.Chosen = append(out.Specs, spec), append(out.Chosen, exposure)
 			out.Origins[spec.Name] = originOf(s)
+		} else {
+			cr.selection.markFaulty(s.Name)
 		}
 	}
 
-	out.Anonymous, out.UnaskedPort80 = r.anonymous, r.unaskedPort80
-	out.Binds = r.binds.Binds
-	out.Builds = r.builds
-	r.checkProjectKeys()
+	out.Anonymous, out.UnaskedPort80 = cr.anonymous, cr.unaskedPort80
+	out.Binds = cr.binds.Binds
+	out.Builds = cr.builds
+	cr.checkProjectKeys()
 
-	if len(out.Specs) == 0 && len(r.errs) == 0 {
+	if len(out.Specs) == 0 && len(cr.errs) == 0 {
 		text := "all services belong to inactive profiles: select one with --profile or COMPOSE_PROFILES"
 		if len(skipped) == 0 {
 			text = "the file has no services. Even --prune does not remove the whole project: use 'orchctl service rm SERVICE'"
 		}
-		r.addError(text, "services")
+		cr.addError(text, "services")
 	}
 
-	if len(r.errs) > 0 {
-		r.dropErrors(loadErrors, r.faultyLines)
-		r.adviseOnTraefikRules(r.addError)
-		r.warnOfTraefikMiddlewares(r.addError)
-		return Project{}, r.reportErrors()
+	if len(cr.errs) > 0 {
+		cr.dropErrors(loadErrors, cr.faultyLines)
+		cr.adviseOnTraefikRules(cr.addError)
+		cr.warnOfTraefikMiddlewares(cr.addError)
+		return Project{}, cr.reportErrors()
 	}
 
-	r.adviseOnTraefikRules(r.explain)
-	r.warnOfTraefikMiddlewares(r.addNote)
-	out.Notes, out.Warnings = r.reportNotes()
+	cr.adviseOnTraefikRules(cr.explain)
+	cr.warnOfTraefikMiddlewares(cr.addNote)
+	cr.describeSelection(&out)
+	out.Notes, out.Warnings = cr.reportNotes()
 	for _, l := range out.Binds.LostWrites {
 		out.Notes = append(out.Notes, l.String())
 	}
@@ -243,21 +265,23 @@ func ReadFiles(ctx context.Context, in Input, readCluster func(services []appspe
 
 // addError records an error for the key at the given path.
 func (cr *converter) addError(text string, at ...string) {
+	cr.selection.markFaulty(serviceAt(at))
 	cr.errs = append(cr.errs, specfile.Fault{File: cr.file, Line: cr.lines.lineOf(at...), Text: dottedPath(at) + ": " + text})
 }
 
 func (cr *converter) addNote(text string, at ...string) {
-	cr.notes = append(cr.notes, note{line: cr.lines.lineOf(at...), key: dottedPath(at), text: text})
+	cr.notes = append(cr.notes, note{line: cr.lines.lineOf(at...), key: dottedPath(at), service: serviceAt(at), text: text})
 }
 
 // explain records a note that only describes the conversion, and so is no warning.
 func (cr *converter) explain(text string, at ...string) {
-	cr.notes = append(cr.notes, note{line: cr.lines.lineOf(at...), key: dottedPath(at), text: text, explanatory: true})
+	cr.notes = append(cr.notes, note{line: cr.lines.lineOf(at...), key: dottedPath(at), service: serviceAt(at),
+		text: text, explanatory: true})
 }
 
 // addNoteOnce records a note that applies to the whole file, unless it was already recorded.
 func (cr *converter) addNoteOnce(text string, at ...string) {
-	if !cr.noted[text] {
+	if !cr.noted[text] && !cr.selection.excludes(serviceAt(at)) {
 		cr.noted[text] = true
 		cr.addNote(text, at...)
 	}

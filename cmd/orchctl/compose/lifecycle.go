@@ -83,9 +83,11 @@ func (cr *converter) runsOnce(s types.ServiceConfig) bool {
 
 // isAwaited reports whether another service depends on this one with the given condition.
 func (cr *converter) isAwaited(name, condition string) bool {
-	for _, other := range cr.project.Services {
-		if other.DependsOn[name].Condition == condition {
-			return true
+	for _, services := range []types.Services{cr.project.Services, cr.selection.whole} {
+		for _, other := range services {
+			if other.DependsOn[name].Condition == condition {
+				return true
+			}
 		}
 	}
 	return false

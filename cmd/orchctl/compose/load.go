@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 
@@ -55,6 +56,7 @@ func (cr *converter) load(ctx context.Context) bool {
 			}
 		}
 		if cr.project != nil {
+			cr.selectServices()
 			cr.checkFileObjects()
 			cr.resolveEnvironment()
 		}
@@ -111,6 +113,7 @@ func (cr *converter) parse(ctx context.Context, dir string) (project *types.Proj
 
 	options := loader.ToOptions(&details, []func(*loader.Options){configure})
 	options.SetProjectName(details.Environment["COMPOSE_PROJECT_NAME"], true) // the first step has set that
+	options.Profiles = slices.Concat(options.Profiles, cr.findNamed(model))
 	return loader.ModelToProject(model, options, details)
 }
 

@@ -50,6 +50,7 @@ func (cr *converter) reportErrors() (faults specfile.Error) {
 type note struct {
 	line        int    // in the lineIndex
 	key         string // empty if it is about the whole file
+	service     string // empty unless it is about one service
 	text        string
 	explanatory bool
 }
@@ -106,7 +107,7 @@ func joinLimited(items []string, limit int) string {
 // noteSkippedProfiles adds one note for all services whose profiles are not active.
 func (cr *converter) noteSkippedProfiles() {
 	names := cr.project.DisabledServiceNames()
-	if len(names) == 0 {
+	if len(names) == 0 || len(cr.input.Services) > 0 {
 		return
 	}
 	slices.SortStableFunc(names, func(a, b string) int {

@@ -21,6 +21,9 @@ func TestEveryCommandWithNamesKnowsItsProject(t *testing.T) {
 		if name == "postgres create" { // it needs a database; postgres/attach_test.go has this case
 			continue
 		}
+		if name == "apply" { // its services are those of the file, and never another project's
+			continue
+		}
 		var lines []string
 		switch usage := strings.Fields(cmd.Use + " -")[1]; {
 		case strings.Contains(usage, "SERVICE"), strings.Contains(usage, "VOLUME"), cmd.Parent().Name() == "volume" && usage == "NAME":

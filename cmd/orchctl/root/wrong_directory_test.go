@@ -59,6 +59,7 @@ var wrongDirectoryCases = map[string]struct{ refuses, asks, warns []string }{
 	"job logs": {warns: []string{"db/report"}},
 
 	"postgres create": {}, // its --service needs --project
+	"apply":           {}, // its services are those of the file
 }
 
 func takesNames(cmd *cobra.Command) bool {
