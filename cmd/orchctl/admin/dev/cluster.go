@@ -32,6 +32,7 @@ const (
 	networkFile = "network"
 	portFile    = "port"
 	imageFile   = "image" // images built for this cluster, one per line
+	newFile     = "new"   // exists until acts has been deployed
 )
 
 // maxDevNodes keeps node numbers to one digit. Five nodes already tolerate the loss of two.
@@ -45,7 +46,7 @@ type devCluster struct {
 	engine      string
 	network     string // prefix of the nodes' addresses
 	port        string // public port of each node
-	routesTaken bool   // a user's service has taken the routes of acts
+	withoutActs bool   // the user has removed, stopped or replaced acts
 	pids        [maxDevNodes + 1]int
 	started     [maxDevNodes + 1]bool // started by this command
 }
@@ -91,7 +92,7 @@ func (d *devCluster) lockDir() (*os.File, error) {
 
 	d.engine = d.readSetting(engineFile)
 	if len(list) > 0 && d.engine != engineDocker && d.engine != engineProcess {
-		return nil, fmt.Errorf("--dir %q: the directory contains other files: choose an empty or new directory", d.dir)
+		return nil, fmt.Errorf("%s contains other files: choose an empty or new directory with --dir", displayPath(d.dir))
 	}
 
 	f, err := os.Open(d.dir)

@@ -38,7 +38,10 @@ func Command(s *cli.Session) *cobra.Command {
 Each node is an orchd process on its own loopback address, so it does not interfere with
 anything else on this machine. Running nodes are left alone and stopped nodes restart with
 their data, so you can run this command again after a reboot or after killing a node.
-Neither root nor Docker is required.
+Neither root nor Docker is required. If you have removed or stopped acts, it stays so.
+
+The nodes share their volumes. On separate machines a volume is on one node, and so are all
+containers that mount it.
 
 acts runs with 'turn: exact', so 'orchctl ps -o wide' shows which container answers next.`,
 		Example: "  orchctl dev up\n  orchctl dev up --nodes 5 --engine process",
@@ -69,7 +72,8 @@ acts runs with 'turn: exact', so 'orchctl ps -o wide' shows which container answ
 
 	cmd := &cobra.Command{Use: "dev", Short: "Run a local development cluster", Example: "  orchctl dev up\n  orchctl dev down"}
 	cmd.PersistentFlags().StringVar(&dir, "dir", "",
-		"Directory of the cluster (default $XDG_STATE_HOME/orch-dev or ~/.local/state/orch-dev; run/ in a clone)")
+		"Directory of the cluster (default $XDG_STATE_HOME/orch-dev or ~/.local/state/orch-dev; "+
+			"for a clone's orchctl, run/ in the clone, or ./run outside it)")
 	cmd.MarkPersistentFlagDirname("dir")
 	cmd.AddCommand(up, down)
 	return cmd

@@ -48,9 +48,13 @@ func TestDevLayoutInCloneAndInstallation(t *testing.T) {
 	if k, err := findDevLayout(exe, ""); err != nil || k.dir != "run" || k.build != "" || k.ctl != "bin/orchctl" || k.downCommand != "make down" {
 		t.Errorf("in a clone: %+v, %v", k, err)
 	}
-	t.Chdir(state)
+	t.Chdir(filepath.Join(clone, "deploy"))
 	if k, err := findDevLayout(exe, ""); err != nil || k.dir != filepath.Join(clone, "run") || k.upCommand != exe+" dev up" {
 		t.Errorf("in a clone, from another directory: %+v, %v", k, err)
+	}
+	t.Chdir(state)
+	if k, err := findDevLayout(exe, ""); err != nil || k.dir != "run" || k.downCommand != exe+" dev down" {
+		t.Errorf("outside the clone: layout = %+v, %v; want ./run", k, err)
 	}
 	top, exe := createLayout(t, "bin/orchd", "lib/orch/acts/bin/acts", "lib/orch/acts/acts.yaml")
 	t.Setenv("PATH", filepath.Dir(exe))

@@ -24,7 +24,8 @@ func (d *devCluster) down(ctx context.Context) error {
 		return err
 	}
 	if lock == nil {
-		return d.PrintResult(map[string]bool{"removed": false}, "There is no cluster in %s.", displayPath(d.dir))
+		return d.PrintResult(map[string]bool{"removed": false}, "There is no cluster in %s.%s",
+			displayPath(d.dir), d.cloneClusterHint())
 	}
 	defer lock.Close()
 
@@ -54,6 +55,17 @@ func (d *devCluster) down(ctx context.Context) error {
 	}
 
 	return d.PrintResult(map[string]bool{"removed": true}, "Stopped and removed the cluster in %s.", displayPath(d.dir))
+}
+
+// cloneClusterHint names the cluster of 'make up', which a command outside the clone leaves alone.
+func (d *devCluster) cloneClusterHint() string {
+	if d.cloneDir == "" {
+		return ""
+	}
+	if _, err := os.Stat(filepath.Join(d.cloneDir, engineFile)); err != nil {
+		return ""
+	}
+	return fmt.Sprintf(" To remove that of the clone, run '%s --dir %s'.", d.downCommand, d.cloneDir)
 }
 
 // purgeContainers removes a node's containers, including those from its earlier clusters.

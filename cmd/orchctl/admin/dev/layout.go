@@ -19,6 +19,7 @@ type devLayout struct {
 	spec        string // spec file of acts
 	build       string // build context of the acts image; empty in a clone, where make builds it
 	dir         string // directory of the cluster
+	cloneDir    string // that of the clone's cluster, if dir is the default outside the clone
 	ctl         string // how the user invokes orchctl
 	upCommand   string // command that starts the cluster
 	downCommand string // command that removes it
@@ -68,7 +69,23 @@ func findDevLayout(exe, dir string) (devLayout, error) {
 		layout.upCommand, layout.downCommand = layout.upCommand+" --dir "+dir, layout.downCommand+" --dir "+dir
 	case atTop:
 		layout.dir, layout.upCommand, layout.downCommand = "run", "make up", "make down"
+	case clone && !isBelow(cwd, top):
+		layout.dir, layout.cloneDir = "run", layout.dir
 	}
 
 	return layout, nil
+}
+
+// isBelow reports whether dir is somewhere in the directory top.
+func isBelow(dir, top string) bool {
+	if resolved, err := filepath.EvalSymlinks(dir); err == nil {
+		dir = resolved
+	}
+
+	for parent := filepath.Dir(dir); parent != dir; dir, parent = parent, filepath.Dir(parent) {
+		if cli.SameFile(parent, top) {
+			return true
+		}
+	}
+	return false
 }

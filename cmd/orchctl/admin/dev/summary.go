@@ -61,10 +61,15 @@ func (d *devCluster) printSummary(ctx context.Context, first int, elapsed time.D
 		return err
 	}
 
-	fmt.Fprintf(d.Stdout,
-		"\nThe service is available at%s\nIt stores its data in SQLite, which only works on a single machine.\n\nTry next:\n", urls)
+	if d.withoutActs {
+		fmt.Fprintf(d.Stdout, "\nThe nodes listen at%s\n", urls)
+	} else {
+		fmt.Fprintf(d.Stdout, "\nThe service is available at%s\n", urls)
+		fmt.Fprintln(d.Stdout, "It stores its data in SQLite, which only works on a single machine.")
+	}
+	d.printStorage()
 
-	url := strings.TrimSuffix(d.url(1), "/")
+	fmt.Fprint(d.Stdout, "\nTry next:\n")
 	purpose := "point orchctl at this cluster"
 	if d.isDefaultCluster(ctx) {
 		purpose = "use orchctl from other directories too"
@@ -72,12 +77,9 @@ func (d *devCluster) printSummary(ctx context.Context, first int, elapsed time.D
 	d.printSuggestion("export ORCH_ADDR="+nodes[d.nodes-1].Socket, purpose) // the last node survives the suggestions below
 
 	d.printSuggestion(d.ctl+" ui", "watch the cluster in your browser")
-	d.printSuggestion("curl -i "+url+"/api/v1/categories", "see in X-Orch-Container which container responds")
-	d.printSuggestion("for i in $(seq 50); do curl -s -o /dev/null "+url+"/api/v1/categories; done; "+d.ctl+" ps",
-		"autoscale to three containers with 50 requests in two minutes")
-	d.printSuggestion("curl -s -o /dev/null "+url+"/api/v1/categories; "+d.ctl+" ps -o wide",
-		"then see TURN move to the next container with each request")
-	d.printSuggestion("curl -X POST "+url+"/api/v1/_crash; "+d.ctl+" events -f", "crash a container and see it replaced")
+	if !d.withoutActs {
+		d.suggestRequests()
+	}
 
 	if d.nodes > 1 {
 		d.printSuggestion("kill -9 $(cat "+filepath.Join(d.nodeDir(1), "pid")+"); "+d.ctl+" status",
@@ -86,6 +88,30 @@ func (d *devCluster) printSummary(ctx context.Context, first int, elapsed time.D
 
 	d.printSuggestion(d.downCommand, "remove the cluster")
 	return nil
+}
+
+// printStorage says where the cluster keeps its data, and how that differs from separate machines.
+func (d *devCluster) printStorage() {
+	fmt.Fprintf(d.Stdout, "\nThe cluster keeps its data in %s.\n", displayPath(d.dir))
+	if _, err := os.Stat("Dockerfile"); err == nil && filepath.IsLocal(d.dir) {
+		fmt.Fprintf(d.Stdout, "That includes its keys: add %s to .dockerignore, so that no image gets them.\n", d.dir)
+	}
+
+	if d.nodes > 1 {
+		fmt.Fprint(d.Stdout, "Its nodes share their volumes. On separate machines a volume is on one node: all containers\n"+
+			"that mount it run there, and are down if that node is.\n")
+	}
+}
+
+// suggestRequests prints the commands that show how acts is served.
+func (d *devCluster) suggestRequests() {
+	url := strings.TrimSuffix(d.url(1), "/")
+	d.printSuggestion("curl -i "+url+"/api/v1/categories", "see in X-Orch-Container which container responds")
+	d.printSuggestion("for i in $(seq 50); do curl -s -o /dev/null "+url+"/api/v1/categories; done; "+d.ctl+" ps",
+		"autoscale to three containers with 50 requests in two minutes")
+	d.printSuggestion("curl -s -o /dev/null "+url+"/api/v1/categories; "+d.ctl+" ps -o wide",
+		"then see TURN move to the next container with each request")
+	d.printSuggestion("curl -X POST "+url+"/api/v1/_crash; "+d.ctl+" events -f", "crash a container and see it replaced")
 }
 
 // printSuggestion prints a command and its description, on two lines if the command is long.

@@ -10,10 +10,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-
-	"orch/agent/api"
-	"orch/cmd/orchctl/apply"
-	"orch/fsm"
 )
 
 // up starts the nodes that are not running, joins them into a cluster, deploys acts, and waits
@@ -53,14 +49,7 @@ func (d *devCluster) up(cmd *cobra.Command, opts devOptions) error {
 		return err
 	}
 
-	err = d.withNode(ctx, first, func(_ context.Context, c *api.Client) error {
-		return apply.Quietly(ctx, *d.Session, c, acts)
-	})
-	if errors.Is(err, fsm.ErrRouteTaken) { // the user has deployed their own service
-		d.printNote("acts was not deployed: " + err.Error())
-		d.routesTaken, err = true, nil
-	}
-	if err != nil {
+	if err := d.deployActs(ctx, first, acts); err != nil {
 		return err
 	}
 
@@ -104,7 +93,7 @@ func (d *devCluster) createAndLockDir() (*os.File, error) {
 			d.dir, maxSocketPath)
 	}
 	if err := os.MkdirAll(d.dir, 0o700); err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w: choose another directory for the cluster with --dir", err)
 	}
 	lock, err := d.lockDir()
 	if err != nil {
@@ -127,6 +116,11 @@ func (d *devCluster) prepare(ctx context.Context, opts devOptions) error {
 	}
 	if err := d.writeSetting(engineFile, d.engine); err != nil { // written first, because it marks the directory as a cluster's
 		return err
+	}
+	if d.nodes == 0 {
+		if err := errors.Join(d.writeSetting(newFile, "true"), d.writeSetting(".gitignore", "*")); err != nil {
+			return err
+		}
 	}
 	if err := d.chooseAddresses(ctx, opts); err != nil {
 		return err

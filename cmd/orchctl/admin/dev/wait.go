@@ -103,7 +103,7 @@ func (d *devCluster) printLogTail(n int) {
 func (d *devCluster) waitUntilServing(ctx context.Context, n int) error {
 	direct := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: time.Second}
 	url := d.url(n)
-	if d.routesTaken {
+	if d.withoutActs {
 		url += "-/alive"
 	}
 
