@@ -105,6 +105,10 @@ func (d *draft) touchRow(i int) *Container {
 // removeRow removes a row. If it was the last row of a service that is being deleted, it removes
 // the service too.
 func (d *draft) removeRow(c Container) {
+	if sv, _ := d.Service(c.Service); sv.Stopped {
+		d.rememberStoppedContainer(c)
+	}
+
 	i, _ := findContainer(d.Containers, c.Service, c.Number)
 	d.Containers = slices.Delete(slices.Clone(d.Containers), i, i+1)
 	d.Changed = d.index

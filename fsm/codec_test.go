@@ -238,6 +238,7 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 	snapshots["snapshot-level-19-listed-preview"] = listedPreviewSnapshot()
 	snapshots["snapshot-level-20-removed-image"] = removedImageSnapshot()
 	snapshots["snapshot-level-23-down-container"] = downContainerSnapshot()
+	snapshots["snapshot-level-23-stopped-container"] = stoppedContainerSnapshot()
 	snapshots["snapshot-level-19-rehearsal"] = rehearsalSnapshot()
 	snapshots["snapshot-level-20-opened-backup"] = openedBackupSnapshot()
 	snapshots["snapshot-level-23-original-names"] = originalNameSnapshot()

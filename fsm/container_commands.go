@@ -188,6 +188,7 @@ func (p Place) apply(d *draft) (any, error) {
 		Reason: d.truncateReason(p.Reason), Since: d.Stamp, Began: d.Stamp, StandIn: p.StandIn, Created: d.index, Index: d.index,
 	}
 	d.Containers = slices.Insert(slices.Clone(d.Containers), i, row)
+	d.forgetStoppedContainer(row)
 	d.addEvent("placed", p.Service, p.Number, p.Node, fmt.Sprintf("port %d: %s", p.Port, p.Reason))
 	return nil, nil
 }

@@ -68,6 +68,7 @@ func (d *draft) countFailedExit(r *Container, o Observe) bool {
 	d.markUsed(d.RowVolumes(*r), r.Node)
 	d.addRowEvent("died", r, o.Code, o.Reason)
 	d.recordDown(*r, spec)
+	d.rememberStoppedContainer(*r)
 	d.removeRow(*r)
 	return true
 }

@@ -24,6 +24,12 @@ func downContainerSnapshot() *State {
 	}
 }
 
+func stoppedContainerSnapshot() *State {
+	s := downContainerSnapshot()
+	s.Services[0].KeptStopped = []StoppedContainer{{Number: 2, Node: "n1", Port: 8001, Build: 1}}
+	return s
+}
+
 func TestLimitOnRestartsNeedsItsLevel(t *testing.T) {
 	for _, c := range []struct {
 		spec appspec.Spec

@@ -65,15 +65,13 @@ func (s replicaSet) planPlacements(p *scheduler) (plan []Action, unplaced fsm.Co
 		}
 
 		// Allocate the port first, so that no node is counted as used if there is no free port.
-		port := p.allocatePort(s.service.Spec.PortBase)
+		port := p.portForRow(s, number)
 		if port == 0 {
 			return plan, fsm.Container{Number: number, Reason: noPortReason()}
 		}
 
 		next := placementRequest{spec: s.service.Spec, number: number, standIn: standIn}
-		if i < len(former) {
-			next.near = former[i]
-		}
+		next.near = s.preferredNode(p.view, former, i, number)
 
 		withRoom, ok := p.previewNode(s.service)
 		if !ok {

@@ -15,6 +15,8 @@ type replicaSet struct {
 	service       fsm.Service
 	wanted        int
 	highestNumber int // over all rows
+	// stopped are the containers without a row that may start again.
+	stopped []fsm.StoppedContainer
 	// kept holds up to the wanted number of rows, those with the lowest ports. extra holds the
 	// rest, highest port first. A stand-in is kept only if there are not enough other rows.
 	kept, extra []fsm.Container
@@ -101,6 +103,8 @@ func splitRows(v *fsm.State, sv fsm.Service) replicaSet {
 	}
 
 	soleRowStopsFirst := sv.Spec.Rollout.Order == appspec.StopFirst && s.wanted == 1 && !s.replicated
+	s.stopped = v.StoppedContainers(sv)
+
 	var rows []fsm.Container
 	for _, row := range v.Rows(sv.Name) {
 		s.highestNumber = max(s.highestNumber, row.Number)
@@ -255,8 +259,12 @@ func (s replicaSet) freeNumbers() (numbers []int) {
 		if s.worker {
 			missing -= s.leaving
 		}
-		for i := range missing {
-			numbers = append(numbers, s.highestNumber+1+i)
+		numbers = s.stoppedNumbers()
+		numbers = numbers[:min(len(numbers), max(0, missing))]
+		for number := s.highestNumber + 1; len(numbers) < missing; number++ {
+			if _, isStopped := s.stoppedContainer(number); !isStopped {
+				numbers = append(numbers, number)
+			}
 		}
 	}
 	return numbers

@@ -27,6 +27,7 @@ type scheduler struct {
 	zone          map[string]string
 	zoneRows      map[nodeService]int // row count by zone and service
 	ports         map[int]bool        // used or reserved by a row, or published
+	stoppedPorts  map[int]bool        // those of ports that only a stopped container has
 	portOwners    map[int]string      // of the published ports
 	nextFreePort  map[int]int         // by starting port of a search; all ports in between are taken
 	highestPort   int
@@ -78,6 +79,7 @@ func newScheduler(v *fsm.State) *scheduler {
 		sr.highestPort = max(sr.highestPort, c.Port, c.NextPort)
 	}
 
+	sr.reserveStoppedPorts()
 	return sr
 }
 

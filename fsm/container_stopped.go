@@ -1,0 +1,68 @@
+package fsm
+
+import (
+	"slices"
+
+	"orch/fsm/appspec"
+)
+
+// A service that is stopped has no rows, and neither has a container that stays down. The containers of a Compose
+// service still exist on their nodes. They can only start again with the number and port that they were created with,
+// so the service remembers those.
+
+// StoppedContainer is a container without a row that its node keeps until the service is started.
+type StoppedContainer struct {
+	Number int    `json:"number"`
+	Node   string `json:"node"`
+	Port   int    `json:"port"`
+	Build  uint64 `json:"build"`
+}
+
+// RestartsSameContainer reports whether the containers of a service start again with their files, as under Docker.
+// One with a replica volume is always new, because its environment says what has become of the data.
+func (s *State) RestartsSameContainer(sv Service) bool {
+	if s.AtLevel() < SafeDefaultsLevel || sv.Removing || len(sv.Revisions) == 0 {
+		return false
+	}
+	return sv.Newest().Marks.Compose && !sv.Spec.HasScope(appspec.ScopeReplica)
+}
+
+// StoppedContainers returns the containers that a start of the service would start again, by number.
+func (s *State) StoppedContainers(sv Service) []StoppedContainer {
+	if len(sv.KeptStopped) == 0 || !s.RestartsSameContainer(sv) {
+		return nil
+	}
+	return filter(sv.KeptStopped, func(c StoppedContainer) bool { return c.Build == sv.Newest().Build })
+}
+
+// rememberStoppedContainer records a row that is about to be removed, although its container may start again.
+func (d *draft) rememberStoppedContainer(r Container) {
+	sv, _ := d.Service(r.Service)
+	if !d.RestartsSameContainer(sv) || r.StandIn || r.Build != sv.Newest().Build {
+		return
+	}
+
+	stopped := filter(d.StoppedContainers(sv), func(c StoppedContainer) bool { return c.Number != r.Number })
+	stopped = append(stopped, StoppedContainer{Number: r.Number, Node: r.Node, Port: r.Port, Build: r.Build})
+	slices.SortFunc(stopped, func(a, b StoppedContainer) int { return a.Number - b.Number })
+
+	s, _ := d.editService(r.Service) // every row has a service
+	s.KeptStopped = stopped
+}
+
+// forgetStoppedContainer drops the record of a container whose number a new row has taken, and all records once the
+// service has enough rows.
+func (d *draft) forgetStoppedContainer(placed Container) {
+	sv, _ := d.Service(placed.Service)
+	if len(sv.KeptStopped) == 0 {
+		return
+	}
+
+	s, _ := d.editService(placed.Service) // every row has a service
+	s.KeptStopped = filter(d.StoppedContainers(sv), func(c StoppedContainer) bool { return c.Number != placed.Number })
+
+	replicas := filter(d.rows(sv.Name), func(c Container) bool { return !c.StandIn })
+	if len(replicas) >= sv.Decision.Desired {
+		s.KeptStopped = nil
+	}
+}
