@@ -105,7 +105,7 @@ func (d *draft) touchRow(i int) *Container {
 // removeRow removes a row. If it was the last row of a service that is being deleted, it removes
 // the service too.
 func (d *draft) removeRow(c Container) {
-	if sv, _ := d.Service(c.Service); sv.Stopped {
+	if sv, _ := d.Service(c.Service); d.IsBeingStopped(sv) {
 		d.rememberStoppedContainer(c)
 	}
 

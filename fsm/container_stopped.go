@@ -35,6 +35,16 @@ func (s *State) StoppedContainers(sv Service) []StoppedContainer {
 	return filter(sv.KeptStopped, func(c StoppedContainer) bool { return c.Build == sv.Newest().Build })
 }
 
+// IsBeingStopped reports whether the rows of a service end because it was stopped, even if it has been started since.
+func (s *State) IsBeingStopped(sv Service) bool {
+	if sv.Stopped {
+		return true
+	}
+
+	stays := func(c Container) bool { return c.Desired == Running || c.NextNode != "" || c.Paused }
+	return len(sv.LastNodes) > 0 && !slices.ContainsFunc(s.rows(sv.Name), stays)
+}
+
 // rememberStoppedContainer records a row that is about to be removed, although its container may start again.
 func (d *draft) rememberStoppedContainer(r Container) {
 	sv, _ := d.Service(r.Service)

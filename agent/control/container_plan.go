@@ -46,7 +46,7 @@ func planRows(v *fsm.State, now int64) []Action {
 // that no node can take, and the reason.
 func (s replicaSet) planPlacements(p *scheduler) (plan []Action, unplaced fsm.Container) {
 	former, blocked := formerNodes(p.view, s.service)
-	if s.awaitsImage || s.awaitsTask {
+	if s.awaitsImage || s.awaitsTask || awaitsOwnStop(p.view, s.service) {
 		return nil, unplaced
 	}
 

@@ -27,6 +27,17 @@ func (sr *scheduler) reserveStoppedPorts() {
 	}
 }
 
+// awaitsOwnStop reports whether a service was started while its containers, which will start again, were stopping.
+func awaitsOwnStop(v *fsm.State, sv fsm.Service) bool {
+	if len(sv.LastNodes) == 0 || !v.RestartsSameContainer(sv) || !v.IsBeingStopped(sv) {
+		return false
+	}
+
+	return slices.ContainsFunc(v.Rows(sv.Name), func(row fsm.Container) bool {
+		return row.Build == sv.Newest().Build && !row.StopSkipped
+	})
+}
+
 // stoppedContainer returns the stopped container that a new row of that number would start again.
 func (s replicaSet) stoppedContainer(number int) (fsm.StoppedContainer, bool) {
 	i := slices.IndexFunc(s.stopped, func(c fsm.StoppedContainer) bool { return c.Number == number })

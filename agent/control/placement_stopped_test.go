@@ -56,6 +56,21 @@ func TestStartedComposeServiceGetsItsNumbersNodesAndPorts(t *testing.T) {
 	}
 }
 
+func TestStartDuringAStopWaitsForTheSameContainers(t *testing.T) {
+	c := newStoppableCluster(t, fsm.SafeDefaultsLevel, 2, func(*appspec.Spec) {})
+	want := c.slotsOf("web")
+
+	c.apply(fsm.StopService{Service: "web", Stopped: true})
+	for _, row := range c.s.Rows("web") {
+		c.apply(fsm.Drain{Row: row.Row(), Deadline: c.now + 5000})
+	}
+	c.setStopped("web", false)
+
+	if got := c.slotsOf("web"); !slices.Equal(got, want) {
+		t.Errorf("containers after the start = %v, want %v", got, want)
+	}
+}
+
 func TestContainerThatStayedDownStartsOnItsNodeAndPort(t *testing.T) {
 	c := newStoppableCluster(t, fsm.SafeDefaultsLevel, 2, func(s *appspec.Spec) { s.Restart = "no" })
 	want := c.slotsOf("web")
