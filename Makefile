@@ -293,7 +293,7 @@ test-tutorial: ## Run the commands of docs/tutorial.md on bare machines, and che
 test-postgres: ## Update PostgreSQL on three nodes, add databases, and recover them in new clusters; needs root
 test-postgres-archive: ## Lose two machines in turn, and restore a database to times around that (CASE=measure)
 chaos-volumes: ## Inject faults into each phase of a volume move; needs root (CASE=source-killed)
-chaos-power: ## Cut the power of one or three machines during ten operations (CUTS=60 SEED=7 CASE=push,move)
+chaos-power: ## Cut the power of one or three machines during eleven operations (CUTS=60 SEED=7 CASE=push,move)
 chaos-postgres: ## Inject faults into PostgreSQL on three machines (CASE=lost,wiped)
 chaos-backups: ## Kill each party in each phase of a backup and a restore of PostgreSQL; needs root and restic (CASE=backup-sync)
 test-recovery: ## Destroy three machines, and restore on new ones with a kill in each phase (CASE=uninterrupted)
@@ -362,7 +362,7 @@ soak-operator: $(if $(PACKAGE),,package) ## Overlap random commands and faults o
 	@$(GO) run ./scripts/test/operator -package "$(or $(PACKAGE),$(HOST_DEB))" $(if $(SEED),-seed '$(SEED)') -minutes '$(or $(MINUTES),30)' -steps '$(STEPS)'
 
 ##@ Benchmarks (where a target takes ARGS, ARGS=-help lists its flags)
-.PHONY: bench bench-release bench-repair bench-idle bench-chaos bench-acts bench-images bench-volumes bench-freeze bench-checkpoints bench-isolation bench-logs bench-previews bench-proxy bench-stats bench-wireguard simulate
+.PHONY: bench bench-release bench-repair bench-restart bench-idle bench-chaos bench-acts bench-images bench-volumes bench-freeze bench-checkpoints bench-isolation bench-logs bench-previews bench-proxy bench-stats bench-wireguard simulate
 
 bench: ## Benchmark the proxy, the state machine and the engine
 	$(GO_TEST) -run '^$$' -bench . -benchmem ./proxy ./fsm ./agent/runner/engine/docker
@@ -372,6 +372,9 @@ bench-release: ## Compare repairs, turns, idle cost, light traffic and photo rea
 
 bench-repair: build image ## Measure repair times and idle cost on three local nodes (ARGS='-profile cloud -runs 0')
 	@$(GO) run ./scripts/bench/repair $(ARGS)
+
+bench-restart: ## Compare the restart of a killed Compose container with Docker's own; needs root (RUNS=11)
+	@BENCH_RESTART=1 RUNS='$(RUNS)' $(GO_TEST) -v -count=1 -timeout 20m -run '^TestRestartCost$$' ./scripts/test/e2e
 
 bench-idle: ## Compare the idle CPU of eight containers with the default check, with an HTTP check, and as workers
 	@BENCH_IDLE=1 $(GO_TEST) -v -count=1 -timeout 20m -run '^TestIdleContainerCost$$' ./scripts/test/e2e

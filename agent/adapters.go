@@ -138,6 +138,15 @@ func keepingStopper(eng containerEngine) func(context.Context, string, time.Dura
 	return d.StopAndKeep
 }
 
+// containerRestarter returns nil for processes, which have no files of their own.
+func containerRestarter(eng containerEngine) runner.Restarter {
+	d, ok := eng.(*docker.Engine)
+	if !ok {
+		return nil
+	}
+	return d
+}
+
 // listenerDetector returns nil for processes, which use the host's network.
 func listenerDetector(eng containerEngine, clusterID func() string,
 	listens func(*docker.Engine, context.Context, string, int) bool) func(context.Context, fsm.Container, int) bool {

@@ -23,6 +23,7 @@ import (
 	"orch/agent/host/handover"
 	"orch/agent/host/watchdog"
 	"orch/agent/images"
+	"orch/agent/lib/disk"
 	"orch/agent/network"
 	"orch/agent/network/certificates"
 	"orch/agent/network/cloudflare"
@@ -191,6 +192,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 		FilesDir: filepath.Join(cfg.DataDir, datadir.FilesDir), CrashLogDir: filepath.Join(cfg.DataDir, datadir.CrashLogDir),
 		CaughtUp: n.prepareRunner, Unseal: m.Keyring.Unseal, Image: n.images.Store.ID, CreateSpare: spareCreator(eng),
 		PinImage: imagePinner(eng), StopAndKeep: keepingStopper(eng), Keeper: containerKeeper(eng),
+		Restarter: containerRestarter(eng), RecordDir: filepath.Join(cfg.DataDir, datadir.RestartsDir), BootID: disk.BootID("/"),
 		Classify: classifyEngineError, PrepareVolumes: n.volumes.Prepare, IsLeaderless: m.Views.LeaderLost, AddrChanged: n.restarts.Record,
 		ExtractBundle: n.mounts.Store.Extract, Logger: cfg.Logger, Registry: cfg.Registry,
 		HasData: n.volumes.Store.HasData, HasDataAt: n.volumes.Store.HasDataAt,

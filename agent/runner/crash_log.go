@@ -43,13 +43,17 @@ type crashedContainer struct {
 	container Container
 	died      bool // it exited on its own, as far as is known
 	stopped   bool // it gets its stop signal, so an exit code of its own is no crash
+	resolved  bool // died is final
 	killed    time.Time
 	log       CrashLog
 }
 
 // captureCrashLog reads a container's last output before it is removed. It returns nil for a
-// container that is only being stopped on request, or has completed.
+// container that is only being stopped on request, has completed, or was read when its run ended.
 func (r *Runner) captureCrashLog(ctx context.Context, k rowKey, row *fsm.Container, c Container) *crashedContainer {
+	if record, _ := r.records.get(c.ID); record.Run.Ended {
+		return nil
+	}
 	if completed := r.saveFinishedOutput(ctx, k, c); completed {
 		return nil
 	}
@@ -76,7 +80,7 @@ func (r *Runner) captureCrashLog(ctx context.Context, k rowKey, row *fsm.Contain
 	defer cancel()
 
 	var text tailBuffer
-	if err := r.engine.Logs(ctx, c.ID, Output{Lines: crashLogLines}, &text); err != nil {
+	if err := r.engine.Logs(ctx, c.ID, Output{Lines: crashLogLines, Since: c.Restart.At}, &text); err != nil {
 		r.log.Warn("failed to read crash log", "service", k.service, "number", k.number, "reason", err)
 	}
 
@@ -99,9 +103,13 @@ func lastBytes(text string, n int) string {
 	return text[max(start, len(text)-n-engine.MaxLogLine):]
 }
 
-// recordCrash saves the crash log of a removed container and reports its exit in an event. By now
-// it is known whether the container exited before it was killed.
-func (r *Runner) recordCrash(ctx context.Context, k rowKey, state *rowState, crashed *crashedContainer) {
+// resolveExit finds out whether a container that has been killed had exited before.
+func (r *Runner) resolveExit(crashed *crashedContainer) {
+	if crashed.resolved {
+		return
+	}
+	crashed.resolved = true
+
 	r.mu.Lock()
 	exit := r.exits[crashed.container.ID]
 	r.mu.Unlock()
@@ -109,7 +117,11 @@ func (r *Runner) recordCrash(ctx context.Context, k rowKey, state *rowState, cra
 	if !crashed.died && !crashed.stopped && exit.exitedBefore(crashed.killed) {
 		crashed.container, crashed.died = r.witness.withKillHint(exit.applyTo(crashed.container)), true
 	}
+}
 
+// recordCrash saves the crash log of a container that has ended, and reports its exit in an event.
+func (r *Runner) recordCrash(ctx context.Context, k rowKey, state *rowState, crashed *crashedContainer) {
+	r.resolveExit(crashed)
 	if crashed.died {
 		crashed.log.How = exitReason(crashed.container)
 		if state.exitReported != versionOf(crashed.container) {
@@ -222,12 +234,18 @@ func lastLines(text string, n int) string {
 func (r *Runner) reportExit(ctx context.Context, k rowKey, c Container) {
 	for _, e := range r.views.View().Events {
 		sameRow := e.Service == k.service && e.Number == k.number && e.Node == r.cfg.Node
-		if e.Kind == "died" && sameRow && e.At >= c.Created.UnixMilli() {
+		if e.Kind == "died" && sameRow && e.At >= lastStart(c).UnixMilli() {
 			return
 		}
 	}
+
+	id := "died-" + c.ID
+	if !c.Restart.At.IsZero() {
+		id = fmt.Sprintf("died-%.12s-%d", c.ID, c.Restart.At.UnixMilli())
+	}
+
 	reason := fmt.Sprintf("generation %d: %s", versionOf(c).generation, exitReason(c))
-	if err := r.proposeNote(ctx, fsm.Note{ID: "died-" + c.ID, What: "died", Service: k.service,
+	if err := r.proposeNote(ctx, fsm.Note{ID: id, What: "died", Service: k.service,
 		Number: k.number, Node: r.cfg.Node, Reason: reason, Code: causeOfExit(c)}); err != nil {
 		r.log.Debug("failed to report container exit", "service", k.service, "number", k.number, "reason", err)
 	}

@@ -5,7 +5,8 @@
 //
 // It guarantees the following:
 //   - Each row has at most one operation at a time, and a slow one delays no other row.
-//   - An exited generation is never restarted, unless there is no leader to replace it.
+//   - An exited generation is never restarted, unless there is no leader to replace it. The container of a
+//     Compose service starts again for the next one.
 //   - Nothing is reported as stopped while the engine is unavailable.
 //   - Containers outlive the daemon and are adopted by their labels.
 //   - Containers without a row are stopped. At startup they get their stop signal before Ready.
@@ -26,6 +27,8 @@
 //  5. execute.go runs that action in the background, and reports the result. stop.go stops a container.
 //  6. To start a container, start.go resolves its image and runs the spec that spec.go builds.
 //     volume_freeze_gate.go and volume_lease.go hold it back while a volume is frozen or lacks its lease.
+//     restart.go starts the same container instead, if restart_plan.go allows that; restart_records.go has
+//     what the node remembers of such containers.
 //
 // Other containers have their own files: tasks.go for before commands, jobs.go for runs of jobs,
 // one_off.go for one-off commands, verify.go for checks of backups, spare.go for containers that are

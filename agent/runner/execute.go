@@ -136,7 +136,7 @@ func (r *Runner) execute(ctx context.Context, k rowKey, state *rowState, row *fs
 
 	if a.run {
 		var err error
-		if observed, err = r.startContainer(ctx, state, *row, revision, cleared, r.canStartWhenPortFree(*row, a)); err != nil {
+		if observed, err = r.startContainer(ctx, state, *row, revision, cleared, a); err != nil {
 			return err
 		}
 
@@ -178,8 +178,8 @@ func (r *Runner) execute(ctx context.Context, k rowKey, state *rowState, row *fs
 // being removed. It needs their port only to start, but needs its name and their adopted volumes to
 // be created.
 func (r *Runner) canCreateConcurrently(row *fsm.Container, a rowAction) bool {
-	return a.run && !a.stopsAnonymousVolumes() &&
-		!slices.ContainsFunc(a.kill, func(c Container) bool { return c.Name == Name(r.cfg.ClusterID(), *row) })
+	return a.run && a.restartable == nil && !a.stopsAnonymousVolumes() &&
+		!slices.ContainsFunc(a.kill, func(c Container) bool { return r.sharesName(*row, c) })
 }
 
 // canStartWhenPortFree reports whether a free port proves that none of the old containers still has
@@ -210,11 +210,21 @@ func (r *Runner) removeOldContainers(ctx context.Context, k rowKey, state *rowSt
 	}
 
 	for _, c := range a.kill {
-		logOnce("container killed", c)
-		if l := r.captureCrashLog(ctx, k, row, c); l != nil {
+		if !a.spares(c) || !hasExited(c) {
+			logOnce("container killed", c)
+		}
+
+		l := r.captureCrashLog(ctx, k, row, c)
+		if l != nil {
 			crashed = append(crashed, l)
 		}
-		if err := r.kill(ctx, c); err != nil {
+
+		if a.spares(c) {
+			err = r.halt(ctx, row, c, l)
+		} else {
+			err = r.kill(ctx, c)
+		}
+		if err != nil {
 			return crashed, err
 		}
 	}
@@ -227,7 +237,7 @@ func (r *Runner) removeOldContainers(ctx context.Context, k rowKey, state *rowSt
 			}
 		}
 
-		if err := r.stopGracefully(ctx, k, state, row, c); err != nil {
+		if err := r.stopGracefully(ctx, k, state, row, c, a); err != nil {
 			return crashed, err
 		}
 	}

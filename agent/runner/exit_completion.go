@@ -82,6 +82,13 @@ func (ew *exitWitness) begin(now, booted time.Time) {
 	ew.since, ew.engineLost = now, booted
 }
 
+// forget must be called before a container starts again.
+func (ew *exitWitness) forget(id string) {
+	ew.mu.Lock()
+	defer ew.mu.Unlock()
+	delete(ew.containers, id)
+}
+
 // recordEngineLost records that the engine has been unavailable until now.
 func (ew *exitWitness) recordEngineLost(now time.Time) {
 	ew.mu.Lock()
@@ -138,7 +145,7 @@ func (ew *exitWitness) causes(list []Container, now time.Time) map[string]exitCa
 			causes[c.ID] = causeItself
 		case !h.died && now.Sub(h.listedExited) < dieEventWait:
 			causes[c.ID] = causePending
-		case c.Created.Before(ew.engineLost):
+		case lastStart(c).Before(ew.engineLost):
 			causes[c.ID] = causeInterrupted
 		default:
 			causes[c.ID] = causeUnwitnessed
@@ -165,7 +172,7 @@ func (ew *exitWitness) withKillHint(c Container) Container {
 	ew.mu.Lock()
 	defer ew.mu.Unlock()
 	h := ew.history(c.ID, time.Now())
-	mayHaveBeenStopped := h.signaled || c.Created.Before(ew.engineLost)
+	mayHaveBeenStopped := h.signaled || lastStart(c).Before(ew.engineLost)
 	if h.diedUnsignaled || !mayHaveBeenStopped {
 		c.Reason = hintOutOfMemory
 	}

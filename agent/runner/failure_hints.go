@@ -3,6 +3,7 @@ package runner
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"path"
 	"regexp"
 	"strings"
@@ -70,7 +71,7 @@ func hintFromLog(output string, redact func(string) string) string {
 }
 
 // addHints sets the Reason of exited containers to a hint from their logs, which are read once per
-// container. The logs of killed containers are skipped: no restriction made them exit, and reading
+// run. The logs of killed containers are skipped: no restriction made them exit, and reading
 // them would delay the restart.
 func (r *Runner) addHints(ctx context.Context, list []Container) {
 	known := map[string]string{}
@@ -84,16 +85,17 @@ func (r *Runner) addHints(ctx context.Context, list []Container) {
 			continue
 		}
 
-		hint, cached := r.hints[c.ID]
+		run := fmt.Sprint(c.ID, " ", c.Restart.At.UnixNano())
+		hint, cached := r.hints[run]
 		if !cached {
 			ctx, cancel := context.WithTimeout(ctx, hintTimeout)
 			var text bytes.Buffer
-			if r.engine.Logs(ctx, c.ID, Output{Lines: hintLines}, &text) == nil {
+			if r.engine.Logs(ctx, c.ID, Output{Lines: hintLines, Since: c.Restart.At}, &text) == nil {
 				hint = hintFromLog(text.String(), func(s string) string { return r.redactSecrets(c.Labels[LabelService], s) })
 			}
 			cancel()
 		}
-		known[c.ID], c.Reason = hint, hint
+		known[run], c.Reason = hint, hint
 	}
 
 	r.hints = known

@@ -138,7 +138,7 @@ func (r *Runner) markKept(ctx context.Context, c Container, reason string) error
 // createdName returns the name with which a row's container was created, which the directory of its files has too.
 func (r *Runner) createdName(c Container) string {
 	k := rowKeyOf(c)
-	return Name(r.cfg.ClusterID(), fsm.Container{Service: k.service, Number: k.number, Generation: versionOf(c).generation})
+	return Name(r.cfg.ClusterID(), fsm.Container{Service: k.service, Number: k.number, Generation: labeledVersion(c).generation})
 }
 
 // markFilesKept leaves the files of a kept container in place, because the engine mounts them to read from it.

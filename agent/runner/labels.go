@@ -111,8 +111,16 @@ func rowKeyOf(c Container) rowKey {
 	return rowKey{c.Labels[LabelService], n}
 }
 
-// versionOf returns the row version in a container's labels, or zero if there is none.
+// versionOf returns the row version that a container runs for, or zero if there is none.
 func versionOf(c Container) rowVersion {
+	if !c.Restart.At.IsZero() {
+		return rowVersion{c.Restart.Created, c.Restart.Generation}
+	}
+	return labeledVersion(c)
+}
+
+// labeledVersion returns the row version that a container was created for.
+func labeledVersion(c Container) rowVersion {
 	generation, _ := strconv.ParseUint(c.Labels[LabelGeneration], 10, 64)
 	created, _ := strconv.ParseUint(c.Labels[LabelCreated], 10, 64)
 	return rowVersion{created, generation}

@@ -103,6 +103,8 @@ func (r *Runner) listScope(ctx context.Context, scope listingScope) ([]Container
 		if err != nil {
 			return nil, fmt.Errorf("list this node's containers: %w", err)
 		}
+
+		r.records.describeRuns(found)
 		list = append(list, found...)
 	}
 

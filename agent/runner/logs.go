@@ -35,6 +35,10 @@ func (r *Runner) Logs(ctx context.Context, service string, number int, o Output,
 		return fmt.Errorf("%w: %s on %s; see 'orchctl ps' for its node", ErrNoContainer, k, r.cfg.Node)
 	}
 
+	if newest.Restart.At.After(o.Since) { // callers read each generation by itself
+		o.Since = newest.Restart.At
+	}
+
 	if err := r.engine.Logs(ctx, newest.ID, o, out); err != nil {
 		if found, err := r.copyFinishedOutput(k, o, out); found { // it has just been removed
 			return err

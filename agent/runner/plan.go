@@ -32,6 +32,9 @@ type rowAction struct {
 	report       *fsm.Observe
 	sweep        []Container // already exited, and only need removing
 	recheckAt    time.Time   // zero means at the next regular pass
+
+	// restartable is not removed when it is killed or stopped, and a run starts it again.
+	restartable *restartable
 }
 
 // planInput is everything that planAction depends on.
@@ -51,17 +54,19 @@ type planInput struct {
 
 	spec   appspec.Spec         // of the row's build
 	causes map[string]exitCause // of the containers that have exited, by ID
+
+	restartable *restartable // the one of present that may start again, or nil
 }
 
 // planAction returns the action that a row needs. It is a pure function.
 func planAction(in planInput) rowAction {
 	if in.row == nil {
-		return planOrphans(in)
+		return planOrphans(in).sparing(in)
 	}
 	if in.row.Desired == fsm.Stopped {
-		return planStop(in)
+		return planStop(in).sparing(in)
 	}
-	return planRow(in)
+	return planRow(in).sparing(in)
 }
 
 // planOrphans removes containers that have no row. Those that have exited or hold a needed port are

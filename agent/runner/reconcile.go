@@ -54,7 +54,7 @@ func (r *Runner) pass(ctx context.Context) (time.Duration, error) {
 	list, spares := withoutSpares(list)
 	list, pins := withoutPins(list)
 	list, kept := withoutKept(list)
-	r.sweepFiles(ctx, slices.Concat(list, r.keptFileOwners(kept)), busy)
+	r.sweepFiles(ctx, slices.Concat(list, r.restartedFileOwners(list), r.keptFileOwners(kept)), busy)
 
 	stopping := r.stoppingTasks(list)
 	list = r.reconcileTasks(ctx, list)
@@ -89,6 +89,7 @@ func (r *Runner) pass(ctx context.Context) (time.Duration, error) {
 
 	r.reconcileSpares(ctx, snap, spares)
 	r.reconcileKept(ctx, snap, kept)
+	r.reconcileRecords(ctx, snap, busy)
 	r.sweepImageVolumes(snap, busy)
 	r.reportImageData(ctx, snap)
 
@@ -131,6 +132,8 @@ func (r *Runner) listContainers(ctx context.Context) ([]Container, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list this node's containers: %w", err)
 	}
+
+	r.records.describeRuns(list)
 	return list, nil
 }
 
@@ -210,14 +213,16 @@ func (r *Runner) reconcileRow(ctx context.Context, k rowKey, snap passSnapshot, 
 
 	state.syncWithRow(row)
 	r.trackOrphans(k, state, row, snap)
+	r.observeRun(k, snap)
 
 	unleased := r.lacksLease(row, snap.specOf(row))
 	a := planAction(planInput{
 		spec: snap.specOf(row), causes: snap.causes, level: snap.view.Level, shuttingDown: r.shuttingDown,
 		row: row, present: snap.present[k], state: *state, neededPorts: snap.neededPorts,
 		blocked: unleased || snap.isBlocked(k, row), firstPass: !r.Ready(), orphanDelay: r.cfg.StopOrphansAfter, now: snap.now,
-		leaderless: r.isLeaderless(), hostIP: r.registeredHostIP(snap.view),
+		leaderless: r.isLeaderless(), hostIP: r.registeredHostIP(snap.view), restartable: r.findRestartable(k, snap),
 	})
+	a = r.clearingNamesakes(a, row)
 	if a.verb == verbNone {
 		r.logAdopted(k, state, row, snap)
 		return a.recheckAt, true

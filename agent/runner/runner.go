@@ -97,6 +97,11 @@ type Config struct {
 	StopAndKeep func(ctx context.Context, id string, grace time.Duration) (killed bool, err error)
 	// Keeper keeps containers whose files must outlast them. If it is nil, they are removed.
 	Keeper Keeper
+	// Restarter starts the containers of Compose services again, and needs Keeper, RecordDir and BootID. If it is nil,
+	// they are replaced like any other.
+	Restarter Restarter
+	RecordDir string // has a file for each container that may start again
+	BootID    string // differs after each boot of the machine
 	// Pauser and Watchdog are needed for FreezeVolumes, and Watchdog also for leases. Both may be nil.
 	Pauser   Pauser
 	Watchdog Watchdog
@@ -137,13 +142,15 @@ type Runner struct {
 	spares       spareTracker
 	pins         pinTracker
 	kept         keptTracker
+	records      *recordStore
+	recordSaver  recordSaver
 	sweeper      volumeSweeper
 	imageData    imageDataReporter
 	witness      exitWitness
 	gate         volumeGate
 	changed      changedServices
 	lastListing  fullListing
-	hints        map[string]string // by ID of an exited container; used by passes only
+	hints        map[string]string // by run of an exited container; used by passes only
 	sweepFailed  bool              // the last pass failed to remove files; used by passes only
 
 	mu          sync.Mutex
@@ -174,6 +181,7 @@ func New(cfg Config, views Views, propose Proposer, engine Engine) *Runner {
 		rowStates: map[rowKey]*rowState{}, activeTasks: map[taskKey]bool{}, oneOffs: map[string]string{}, exits: map[string]exitEvent{},
 	}
 	r.pins = newPinTracker()
+	r.records = openRecordStore(cfg.RecordDir)
 	r.spares.due, r.oomKills = map[string]spareDue{}, map[oomSource]int{}
 	r.metrics = newMetrics(r)
 	return r
@@ -198,6 +206,8 @@ func (r *Runner) Run(ctx context.Context) error {
 	r.loop(ctx, changes)
 	cancel()
 	r.ops.Wait()
+
+	_ = r.records.saveChanged() // the next process notices most changes again
 	return nil
 }
 

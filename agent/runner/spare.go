@@ -12,7 +12,7 @@ import (
 
 // Each healthy row has a spare: the container of its next generation, created but not started. A
 // spare has no process, port or address. It only saves the creation time during a restart, and
-// nothing depends on it.
+// nothing depends on it. A row whose container starts again needs none.
 
 const (
 	// spareSuffix ends the name of a spare. The plain name stays free, because another node on the
@@ -67,7 +67,8 @@ func (r *Runner) reconcileSpares(ctx context.Context, snap passSnapshot, existin
 		if !beforeRunning(row.Observed) { // a row that has not started yet is about to use the spare of its current generation
 			row.Generation++
 		}
-		if row.Desired == fsm.Running && !snap.specOf(&row).RunOnce {
+		isReplaced := !snap.specOf(&row).RunOnce && !r.restartsSameContainer(snap.view, row.Service)
+		if row.Desired == fsm.Running && isReplaced {
 			wanted[Name(r.cfg.ClusterID(), row)+spareSuffix] = row
 		}
 	}

@@ -14,19 +14,17 @@ import (
 // startContainer starts a row's container and returns the state to report. An error means that the
 // engine did not respond, so the row's state is unknown.
 func (r *Runner) startContainer(ctx context.Context, state *rowState, row fsm.Container, revision fsm.Revision,
-	waitForSlot func() error, whenPortFree bool) (*fsm.Observe, error) {
+	waitForSlot func() error, a rowAction) (*fsm.Observe, error) {
 	observed := &fsm.Observe{Node: row.Node, Service: row.Service, Number: row.Number, Generation: row.Generation,
 		Created: row.Created, Phase: row.Observed}
-	spec, err := r.prepareSpec(ctx, row, revision)
+
 	var c Container
-	var started func()
-	if err == nil {
-		started, err = r.admitStart(ctx, spec.Name, revision.Spec, row.Number)
+	var err error
+	if a.restartable != nil {
+		c, err = r.restartOrKeep(ctx, row, revision, a.restartable.Container)
 	}
-	if err == nil {
-		spec.WaitForSlot, spec.StartWhenPortFree = waitForSlot, whenPortFree
-		c, err = r.runContainer(ctx, row, spec)
-		started()
+	if err == nil && c.ID == "" {
+		c, err = r.startNewContainer(ctx, row, revision, waitForSlot, a)
 	}
 
 	if err := waitForSlot(); err != nil { // not the new container's fault
@@ -75,6 +73,34 @@ func (r *Runner) startContainer(ctx context.Context, state *rowState, row fsm.Co
 	r.log.Warn("failed to start container", "service", row.Service, "number", row.Number, "generation", row.Generation,
 		"reason", observed.Reason)
 	return observed, nil
+}
+
+func (r *Runner) startNewContainer(ctx context.Context, row fsm.Container, revision fsm.Revision,
+	waitForSlot func() error, a rowAction) (Container, error) {
+	for _, old := range a.kill {
+		if err := r.clearFilesOf(ctx, row, old); err != nil {
+			return Container{}, err
+		}
+	}
+
+	v := r.views.View()
+	spec, err := r.prepareSpec(ctx, row, revision)
+	if err != nil {
+		return Container{}, err
+	}
+
+	started, err := r.admitStart(ctx, spec.Name, revision.Spec, row.Number)
+	if err != nil {
+		return Container{}, err
+	}
+	defer started()
+
+	spec.WaitForSlot, spec.StartWhenPortFree = waitForSlot, r.canStartWhenPortFree(row, a)
+	c, err := r.runContainer(ctx, row, spec, r.engine.Run)
+	if err == nil {
+		r.recordContainer(v, row, c)
+	}
+	return c, err
 }
 
 // prepareSpec builds the engine spec and prepares the image, volumes and files for it.
@@ -143,7 +169,8 @@ func (r *Runner) resolveImage(ctx context.Context, s *Spec, revision fsm.Revisio
 
 // runContainer runs a container on the engine. It frees the name if a stale container of this
 // cluster holds it, and reports Starting if the start is slow.
-func (r *Runner) runContainer(ctx context.Context, row fsm.Container, spec Spec) (Container, error) {
+func (r *Runner) runContainer(ctx context.Context, row fsm.Container, spec Spec,
+	run func(context.Context, Spec) (Container, error)) (Container, error) {
 	ctx, cancel := context.WithTimeout(ctx, runTimeout)
 	defer cancel()
 
@@ -157,9 +184,9 @@ func (r *Runner) runContainer(ctx context.Context, row fsm.Container, spec Spec)
 		}
 	})
 
-	c, err := r.engine.Run(ctx, spec)
+	c, err := run(ctx, spec)
 	if err != nil && r.cfg.Classify(err) == NameTaken && r.clearName(ctx, row, spec.Name) {
-		c, err = r.engine.Run(ctx, spec)
+		c, err = run(ctx, spec)
 	}
 
 	cancelReport()
@@ -174,6 +201,7 @@ func (r *Runner) clearName(ctx context.Context, row fsm.Container, name string) 
 	labels := r.rowLabels(row)
 	delete(labels, LabelNode)
 	delete(labels, LabelCreated)
+	delete(labels, LabelGeneration) // a container that has started again has the label of its first
 	list, err := r.engine.List(ctx, labels)
 	if err != nil {
 		return false
@@ -196,7 +224,7 @@ type startFailure struct {
 }
 
 func (r *Runner) classifyStartError(ctx context.Context, row fsm.Container, err error) startFailure {
-	if errors.As(err, new(noLeaseError)) {
+	if errors.As(err, new(noLeaseError)) || errors.As(err, new(replaceError)) {
 		return startFailure{retry: true}
 	}
 	if noImage := noImageError(""); errors.As(err, &noImage) {

@@ -37,12 +37,18 @@ func graceOf(sv fsm.Service, row *fsm.Container, c Container) time.Duration {
 }
 
 // stopGracefully stops a container, and records it if that took a kill.
-func (r *Runner) stopGracefully(ctx context.Context, k rowKey, state *rowState, row *fsm.Container, c Container) error {
+func (r *Runner) stopGracefully(ctx context.Context, k rowKey, state *rowState, row *fsm.Container, c Container,
+	a rowAction) (err error) {
 	v := r.views.View()
 	sv, _ := v.Service(k.service)
 	grace := graceOf(sv, row, c)
 
-	killed, err := r.stop(ctx, c, grace)
+	var killed bool
+	if a.spares(c) {
+		killed, err = r.stopRestartable(ctx, row, c, grace)
+	} else {
+		killed, err = r.stop(ctx, c, grace)
+	}
 	if err != nil || !killed {
 		return err
 	}

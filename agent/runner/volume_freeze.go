@@ -46,6 +46,8 @@ type Watchdog interface {
 	CheckLease(key string) error
 	// StopReason returns why the container with this ID was stopped for an expired lease, or "".
 	StopReason(id string) string
+	// ForgetStop must be called before such a container starts again.
+	ForgetStop(id string) error
 }
 
 // FreezeVolumes pauses every container of the cluster on this engine that mounts one of the volumes,

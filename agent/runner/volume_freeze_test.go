@@ -75,6 +75,11 @@ func (g *fakeGuard) StopReason(id string) (reason string) {
 	return reason
 }
 
+func (g *fakeGuard) ForgetStop(id string) error {
+	g.locked(func() { delete(g.stopReasons, id) })
+	return nil
+}
+
 func (g *fakeGuard) container(name string) (c runner.Container) {
 	g.locked(func() {
 		if found := g.find(name); found != nil {

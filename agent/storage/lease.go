@@ -257,3 +257,6 @@ func (lr *LeaseRenewer) WatchFreeze(ctx context.Context, labels map[string]strin
 
 // StopReason implements runner.Watchdog.
 func (lr *LeaseRenewer) StopReason(id string) string { return lr.watchdog.StopReason(id) }
+
+// ForgetStop implements runner.Watchdog.
+func (lr *LeaseRenewer) ForgetStop(id string) error { return lr.watchdog.ForgetStop(id) }

@@ -61,6 +61,8 @@ const (
 	FilesDir = "files"
 	// CrashLogDir holds the last output of dead containers.
 	CrashLogDir = "last-words"
+	// RestartsDir has a record of each container that may start again.
+	RestartsDir = "restarts"
 )
 
 // OutageFile exists from a notification that there is no leader until the one that there is.
@@ -237,7 +239,7 @@ func (d *Dir) SetAsideForRejoin(clusterID string) (string, error) {
 // clusterFiles are the files that belong to a cluster. The identity comes first, so that an
 // interrupted move leaves a node that is not in a cluster.
 var clusterFiles = append([]string{
-	IdentityFile, ViewFile, CrashLogDir, BundlesDir, LogsDir, AuditDir, StatsDir, RequestsDir, OutageFile,
+	IdentityFile, ViewFile, CrashLogDir, RestartsDir, BundlesDir, LogsDir, AuditDir, StatsDir, RequestsDir, OutageFile,
 	"raft.db", "snapshots",
 }, secretFiles...)
 

@@ -227,6 +227,14 @@ func (c *Client) StopReason(id string) string {
 	return string(reason)
 }
 
+// ForgetStop deletes the record of a container's stop, so that its next run gets a stop signal of its own.
+func (c *Client) ForgetStop(id string) error {
+	if err := os.Remove(filepath.Join(c.cfg.Dir, stoppedDir, id)); err != nil && !os.IsNotExist(err) {
+		return err
+	}
+	return nil
+}
+
 // Run restarts the watchdog if it dies, until ctx is done. It also enforces the orders itself, in
 // case the watchdog hangs or cannot be started.
 func (c *Client) Run(ctx context.Context) error {

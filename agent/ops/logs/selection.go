@@ -119,6 +119,10 @@ func (s selection) currentReplicas(v *fsm.State) (list []currentReplica) {
 			add(strconv.Itoa(f.Number), f.Node, true)
 		}
 
+		for _, c := range v.StoppedContainers(sv) {
+			add(strconv.Itoa(c.Number), c.Node, false) // its output is still in the engine
+		}
+
 		add("before", sv.Task.Node, true)
 	}
 

@@ -163,6 +163,15 @@ type Container struct {
 	// AnonymousVolumes is true if it has data that must be adopted when it exits. See
 	// docker.Engine.AdoptVolumes.
 	AnonymousVolumes bool
+	// Restart is set by the engine's user, if that has started the container again.
+	Restart Restart
+}
+
+// Restart is the latest start of a container that has run before. Created and Generation identify the row that it
+// runs for since then, in place of its labels.
+type Restart struct {
+	At                  time.Time
+	Created, Generation uint64
 }
 
 // Image describes the image that a name refers to.

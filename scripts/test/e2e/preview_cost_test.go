@@ -78,7 +78,7 @@ func TestWakeCost(t *testing.T) {
 		theirs = append(theirs, time.Since(began))
 		compose("down")
 		c.awaitOutput("sleeping", "preview", "ls")
-		c.awaitNoContainers("shop-a-web", "shop-a-db")
+		c.awaitNoRunningContainers("shop-a-web", "shop-a-db")
 		began = time.Now()
 		_, err := requestNotes(c.ctx, client, publicAddr(c.via), "a-shop", "")
 		c.must(err)

@@ -41,12 +41,13 @@ func (c *cluster) previewFile(yaml string) string {
 	return path
 }
 
-// awaitNoContainers waits until Docker has no container of the services, not even a spare.
-func (c *cluster) awaitNoContainers(services ...string) {
+// awaitNoRunningContainers waits until no container of the services runs, and none has a spare.
+func (c *cluster) awaitNoRunningContainers(services ...string) {
 	c.t.Helper()
 	for _, service := range services {
-		c.await(service+" has no container", func() error {
-			out, err := testcluster.Docker(c.ctx, append([]string{"ps", "--all", "--format", "{{.Names}} {{.Status}}"}, c.dockerFilter(service)...)...)
+		c.await(service+" has no running container", func() error {
+			list := []string{"ps", "--filter", "status=running", "--filter", "status=created", "--format", "{{.Names}} {{.Status}}"}
+			out, err := testcluster.Docker(c.ctx, append(list, c.dockerFilter(service)...)...)
 			if strings.TrimSpace(out) != "" {
 				return errors.New(out)
 			}
@@ -64,7 +65,7 @@ func TestPreviewSleepsAndWakesWithoutItsLeader(t *testing.T) {
 	c.ctl("stop", "worker", "-p", "shop-a")
 	c.ctl("project", "set", "shop", "--sleep-after", "5s")
 	c.awaitOutput("sleeping", "preview", "ls")
-	c.awaitNoContainers("shop-a-web", "shop-a-db", "shop-a-worker", "shop-a-migrate")
+	c.awaitNoRunningContainers("shop-a-web", "shop-a-db", "shop-a-worker", "shop-a-migrate")
 	for _, command := range []string{"ls", "ps", "describe shop-a-web", "status"} {
 		if out := c.ctl(strings.Fields(command)...); !strings.Contains(out, "sleeping") {
 			t.Errorf("orchctl %s does not say sleeping:\n%s", command, out)

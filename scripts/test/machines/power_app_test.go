@@ -71,6 +71,7 @@ services:
       health: {path: /, timeout: 10s, start_timeout: 1m}
       rollout: {steady: 1s, healthy_within: 3m}
     volumes:
+      - ./site/release:/release:ro
       - ./site:/site:ro
 `
 
@@ -170,14 +171,16 @@ func (c *powerCut) checkDigest(replica testcluster.Row, dir, want string) {
 	}
 }
 
-// checkContainers checks the files of the image and of the mounted directory in each container.
+// checkContainers checks the files of the image and of the mounts in each container.
 func (c *powerCut) checkContainers(image powerImage, n int) []testcluster.Row {
 	c.t.Helper()
 	replicas := c.healthyReplicas(n)
 	for _, replica := range replicas {
 		c.checkDigest(replica, "/files", image.digest)
-		if got := c.inContainer(replica, "cat /site/release"); got != image.name {
-			c.t.Fatalf("/site/release of replica %d = %q, want %q", replica.Number, got, image.name)
+		for _, path := range []string{"/site/release", "/release"} {
+			if got := c.inContainer(replica, "cat "+path); got != image.name {
+				c.t.Fatalf("%s of replica %d = %q, want %q", path, replica.Number, got, image.name)
+			}
 		}
 	}
 	return replicas

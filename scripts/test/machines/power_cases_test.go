@@ -27,6 +27,7 @@ var powerCases = []powerCase{
 	{"transfer", (*powerCut).transfer, nil},
 	{"pull", (*powerCut).pull, (*powerLab).startRegistry},
 	{"deploy", (*powerCut).firstDeploy, nil},
+	{"restart", (*powerCut).restartContainers, nil},
 	{"update", (*powerCut).update, nil},
 	{"move", (*powerCut).move, nil},
 	{"standby", (*powerCut).standbyCopy, nil},
@@ -66,6 +67,27 @@ func (c *powerCut) firstDeploy() {
 	c.interruptCommand(c.applyArgs(image, 3, "scope: replica")...)
 	for _, replica := range c.checkContainers(image, 3) {
 		c.checkDigest(replica, "/data/files", image.digest)
+	}
+}
+
+// restartContainers has a cluster volume, so that its container stays on its machine. The other cases cover containers
+// that lose power before they are synced.
+func (c *powerCut) restartContainers() {
+	image, owner := c.deployVolume("scope: cluster")
+	c.waitForSuccess(owner, fmt.Sprintf(`grep -s '"service":"%s"' /var/lib/orchd/restarts/* | grep '"synced":true'`, c.name))
+	c.inContainer(c.healthyReplicas(1)[0], "echo kept | dd of=/written conv=fsync 2>/dev/null; busybox sync /")
+
+	c.interrupt(c.Machines, func(ctx context.Context) error {
+		if err := c.tryOrchctl(ctx, "stop", c.name); err != nil {
+			return err
+		}
+		return c.tryOrchctl(ctx, "start", c.name)
+	})
+	c.orchctl("start", c.name)
+
+	replica := c.checkContainers(image, 1)[0]
+	if got := c.inContainer(replica, "cat /written 2>&1 || true"); got != "kept" {
+		c.t.Errorf("/written = %q, want what the container wrote before the power cut", got)
 	}
 }
 
