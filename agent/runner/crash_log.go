@@ -234,7 +234,8 @@ func lastLines(text string, n int) string {
 func (r *Runner) reportExit(ctx context.Context, k rowKey, c Container) {
 	for _, e := range r.views.View().Events {
 		sameRow := e.Service == k.service && e.Number == k.number && e.Node == r.cfg.Node
-		if e.Kind == "died" && sameRow && e.At >= lastStart(c).UnixMilli() {
+		isRowsReport := e.Kind == "died" && e.ID == "" // a note may be a late one about the run before
+		if isRowsReport && sameRow && e.At >= lastStart(c).UnixMilli() {
 			return
 		}
 	}

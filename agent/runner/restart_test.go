@@ -231,7 +231,7 @@ func TestComposeContainerStartsAgain(t *testing.T) {
 		"failed check": (*composeNode).restartRow,
 		"graceful stop for a failed check": func(h *composeNode) {
 			h.apply(fsm.MarkUnhealthy{Row: h.row(1).Row()})
-			h.apply(fsm.RestartUnhealthy{Row: h.row(1).Row(), Node: "n1"})
+			h.apply(fsm.RestartUnhealthy{Row: h.row(1).Row()})
 			h.apply(fsm.Stop{Row: h.row(1).Row()})
 			h.advance(soon)
 		},
@@ -496,7 +496,7 @@ func TestStoppedContainerGoesWithItsService(t *testing.T) {
 		h.stopService()
 		h.wantContainers(name + "=exited")
 
-		h.apply(fsm.DeleteService{Name: "acts"})
+		h.apply(fsm.RemoveService{Name: "acts"})
 		h.advance(5 * time.Second)
 		h.wantContainers()
 		if left, _ := os.ReadDir(h.filesDir); len(left) > 0 {
