@@ -187,7 +187,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 	n.mounts = mounts.New(m.Views, m.Peers, cfg.DataDir, cfg.AllowMounts, n.log)
 	n.runner = runner.New(runner.Config{
 		Node: cfg.NodeID, HostIP: cfg.Addr, Proxy: n.containerProxyAddr(), DNSConfigFor: n.network.ContainerDNS, AllowedMounts: cfg.AllowMounts,
-		JoinNetwork: n.network.JoinNetwork, IsRegistered: m.IsRegistered,
+		JoinNetwork: n.network.JoinNetwork, ServiceBlock: n.network.Discovery.Block(), IsRegistered: m.IsRegistered,
 		ClusterID: m.Identity.ClusterID, VolumeDir: cfg.VolumeDir,
 		FilesDir: filepath.Join(cfg.DataDir, datadir.FilesDir), CrashLogDir: filepath.Join(cfg.DataDir, datadir.CrashLogDir),
 		CaughtUp: n.prepareRunner, Unseal: m.Keyring.Unseal, Image: n.images.Store.ID, CreateSpare: spareCreator(eng),

@@ -32,8 +32,8 @@ type restartable struct {
 func (r *Runner) identityOf(v *fsm.State, row fsm.Container, hostIP string) string {
 	sv, _ := v.Service(row.Service)
 	isIsolated := v.IsIsolated(sv.Spec.Project) && !row.OnDefaultNetwork
-	identity := fmt.Sprintf("service %d, build %d, address %s:%d, proxy %s, isolated %t",
-		sv.Added, row.Build, hostIP, row.Port, r.cfg.Proxy, isIsolated)
+	identity := fmt.Sprintf("service %d, build %d, address %s:%d, proxy %s, services %s, isolated %t",
+		sv.Added, row.Build, hostIP, row.Port, r.cfg.Proxy, r.cfg.ServiceBlock, isIsolated)
 
 	for _, volume := range v.RowVolumes(row) {
 		identity += fmt.Sprintf(", volume %s %d", volume.Key, volume.Epoch)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"net/netip"
 	"sync"
 	"time"
 
@@ -53,6 +54,8 @@ type Config struct {
 	DNSConfig func() (servers, search, hosts []string)
 	// DNSConfigFor is like DNSConfig for the containers of one spec, and takes precedence over it.
 	DNSConfigFor func(appspec.Spec) (servers, search, hosts []string)
+	// ServiceBlock has the addresses that those functions return. It may differ after a reboot.
+	ServiceBlock netip.Prefix
 	// JoinNetwork chooses the network for a container of a service, and may wait until it is ready. It
 	// may be nil.
 	JoinNetwork func(ctx context.Context, service string, container *Spec) error

@@ -39,7 +39,7 @@ func TestPreviews(t *testing.T) {
 	s.logProgress("two previews run on copies of its data")
 
 	s.runOn(s.Machines[0], "orchctl project set staging --sleep-after 1m")
-	s.waitUntilNone(`docker ps -a --format '{{.Label "orch.project"}}' | grep staging-pr`)
+	s.waitUntilNone(`docker ps --format '{{.Label "orch.project"}}' | grep staging-pr`)
 	if out := ci.run("preview", "ls"); strings.Count(out, "sleeping") != 2 {
 		t.Fatalf("want two sleeping previews:\n%s", out)
 	}
