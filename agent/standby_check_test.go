@@ -82,6 +82,10 @@ func TestDamagedStandbyCopyIsRefusedAndRepaired(t *testing.T) {
 			if content, err := os.ReadFile(file); err != nil || len(content) > 0 {
 				t.Errorf("the repaired file has %q, %v; want it empty", content, err)
 			}
+			kept, _ := filepath.Glob(filepath.Join(standby.cfg.VolumeDir, ".previous/db_*_standby-*/file"))
+			if len(kept) != 1 {
+				t.Errorf("kept files = %q, want that of the damaged copy", kept)
+			}
 			if failure := owner.checkStandby(); failure != "" {
 				t.Errorf("the check after the repair failed: %s", failure)
 			}
