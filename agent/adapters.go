@@ -129,6 +129,15 @@ func containerKeeper(eng containerEngine) runner.Keeper {
 	return d
 }
 
+// fileFinder returns nil for processes, which have no mounts of source code and no copies.
+func fileFinder(eng containerEngine) runner.FileFinder {
+	d, ok := eng.(*docker.Engine)
+	if !ok {
+		return nil
+	}
+	return d
+}
+
 // keepingStopper returns nil for processes, which are never taken for workers.
 func keepingStopper(eng containerEngine) func(context.Context, string, time.Duration) (bool, error) {
 	d, ok := eng.(*docker.Engine)

@@ -193,6 +193,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 		CaughtUp: n.prepareRunner, Unseal: m.Keyring.Unseal, Image: n.images.Store.ID, CreateSpare: spareCreator(eng),
 		PinImage: imagePinner(eng), StopAndKeep: keepingStopper(eng), Keeper: containerKeeper(eng),
 		Restarter: containerRestarter(eng), RecordDir: filepath.Join(cfg.DataDir, datadir.RestartsDir), BootID: disk.BootID("/"),
+		FileFinder: fileFinder(eng), StartsDir: filepath.Join(cfg.DataDir, datadir.StartsDir),
 		Classify: classifyEngineError, PrepareVolumes: n.volumes.Prepare, IsLeaderless: m.Views.LeaderLost, AddrChanged: n.restarts.Record,
 		ExtractBundle: n.mounts.Store.Extract, Logger: cfg.Logger, Registry: cfg.Registry,
 		HasData: n.volumes.Store.HasData, HasDataAt: n.volumes.Store.HasDataAt,
@@ -355,6 +356,9 @@ func (n *Node) newAPIServer() *server.Server {
 		Bundles: n.mounts, Mounts: n.mounts, Leases: n.volumes.Leases, VolumePeer: n.volumes,
 		Volumes: n.volumes.VolumeAccess(n.exec.OneOffs.Changes), Backups: n.volumes.BackupAccess(), Restores: n.volumes.RestoreAccess(),
 		Previews: n.previews, PortRelay: &relay, Stats: &n.stats.Source, Notifier: n.notifications, Calls: n.network, DNS: n.cloudflare,
+		WrittenFiles: mounts.WrittenFilesLister{
+			Self: n.cfg.NodeID, View: m.Views.Committed, Client: m.Peers.Client, ListLocal: n.runner.WrittenFiles,
+		},
 		Closer:  n.network,
 		Ports:   portOpener{n},
 		Exports: n.recovery, LogSearch: n.history, Audit: n.audit, Forwarder: &routing.Forwarder{Self: n.cfg.NodeID, Peers: m.Peers, Dial: n.network.Tunnel.Dial},

@@ -166,7 +166,7 @@ func (r *Runner) execute(ctx context.Context, k rowKey, state *rowState, row *fs
 		if l := r.captureCrashLog(ctx, k, row, c); l != nil {
 			crashed = append(crashed, l)
 		}
-		if err := r.kill(ctx, c); err != nil {
+		if err := r.killOrKeep(ctx, c); err != nil {
 			return err
 		}
 	}
@@ -222,7 +222,7 @@ func (r *Runner) removeOldContainers(ctx context.Context, k rowKey, state *rowSt
 		if a.spares(c) {
 			err = r.halt(ctx, row, c, l)
 		} else {
-			err = r.kill(ctx, c)
+			err = r.killOrKeep(ctx, c)
 		}
 		if err != nil {
 			return crashed, err

@@ -71,6 +71,7 @@ func (r *Runner) pass(ctx context.Context) (time.Duration, error) {
 	snap.scope = scope
 	snap.stopping, snap.causes = stopping, r.witness.causes(list, snap.now)
 	r.metrics.recordPass(len(list))
+	r.observeStarts(ctx, snap)
 
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -105,6 +105,10 @@ type Config struct {
 	Restarter Restarter
 	RecordDir string // has a file for each container that may start again
 	BootID    string // differs after each boot of the machine
+	// FileFinder finds the files that would be lost with a container. It may be nil, and otherwise needs StartsDir,
+	// which has a record of each such container's starts.
+	FileFinder FileFinder
+	StartsDir  string
 	// Pauser and Watchdog are needed for FreezeVolumes, and Watchdog also for leases. Both may be nil.
 	Pauser   Pauser
 	Watchdog Watchdog
@@ -147,6 +151,7 @@ type Runner struct {
 	kept         keptTracker
 	records      *recordStore
 	recordSaver  recordSaver
+	startTracker startTracker
 	sweeper      volumeSweeper
 	imageData    imageDataReporter
 	witness      exitWitness
@@ -185,6 +190,7 @@ func New(cfg Config, views Views, propose Proposer, engine Engine) *Runner {
 	}
 	r.pins = newPinTracker()
 	r.records = openRecordStore(cfg.RecordDir)
+	r.startTracker.seen = map[rowKey]*seenStart{}
 	r.spares.due, r.oomKills = map[string]spareDue{}, map[oomSource]int{}
 	r.metrics = newMetrics(r)
 	return r

@@ -47,7 +47,7 @@ func (r *Runner) stopGracefully(ctx context.Context, k rowKey, state *rowState, 
 	if a.spares(c) {
 		killed, err = r.stopRestartable(ctx, row, c, grace)
 	} else {
-		killed, err = r.stop(ctx, c, grace)
+		killed, err = r.stopOrKeep(ctx, c, grace)
 	}
 	if err != nil || !killed {
 		return err

@@ -48,6 +48,8 @@ func TestRouteAuthorization(t *testing.T) {
 		"GET /v1/services/none/revisions": anyRole, "GET /v1/recover": anyRole, "GET /v1/trust": anyRole,
 		"GET /v1/stats": anyRole, "GET /v1/stats/history": anyRole, "GET /v1/stats/period": anyRole, "POST /v1/node/stats": nodes,
 		"GET /v1/owners": deploy, "POST /v1/plan": deploy, "POST /v1/check": deploy, "POST /v1/services": deploy, "DELETE /v1/services/none": deploy, "POST /v1/services/none/scale": deploy,
+		"GET /v1/services/none/written-files": "node deploy admin",
+
 		"GET /v1/overview": anyRole, "GET /v1/services/none/rollback": deploy,
 		"GET /v1/env": anyRole, "POST /v1/env": deploy,
 		"POST /v1/projects/NAME/env": deploy, "POST /v1/projects/NAME/env/rollback": deploy,

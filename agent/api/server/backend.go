@@ -68,6 +68,7 @@ type Backend struct {
 	Unplaced     UnplacedLister
 	Reports      ReportCollector
 	Chains       ChainChecker
+	WrittenFiles WrittenFilesLister
 }
 
 // StateReader gives access to the replicated state.

@@ -38,7 +38,7 @@ func (s *Server) routeTable() []route {
 		promotionRoutes, proposeRoutes, publicAPIRoutes, rebootRoutes, rehearsalRoutes, requestRoutes,
 		rollbackRoutes, serviceApplyRoutes, serviceRoutes, snapshotRoutes, specRoutes, statsClientsRoutes,
 		statsRoutes, statusRoutes, upgradeRoutes, userRoutes, volumeArchiveRoutes, volumeMoveRoutes,
-		volumeRestoreRoutes, volumeRoutes, wireGuardRoutes,
+		volumeRestoreRoutes, volumeRoutes, wireGuardRoutes, writtenFilesRoutes,
 	)
 	if s.backend.VolumePeer != nil {
 		table = append(table, volumePeerRoutes...)

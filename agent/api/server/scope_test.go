@@ -57,6 +57,7 @@ var openToScopedUsers = []string{
 	"POST /v1/services", "DELETE /v1/services/{name}", "GET /v1/services/{name}", "GET /v1/services/{name}/forward",
 	"POST /v1/services/{name}/jobs/{job}/runs", "GET /v1/services/{name}/jobs/{job}/runs/{run}/logs",
 	"POST /v1/services/{name}/restart", "GET /v1/services/{name}/revisions", "GET /v1/services/{name}/rollback",
+	"GET /v1/services/{name}/written-files",
 	"POST /v1/services/{name}/rollback", "POST /v1/services/{name}/scale", "POST /v1/services/{name}/start",
 	"POST /v1/services/{name}/stop", "GET /v1/stats", "GET /v1/stats/history", "GET /v1/status", "GET /v1/volumes",
 	"POST /v1/volumes/{key}/accept",

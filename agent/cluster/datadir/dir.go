@@ -78,6 +78,9 @@ const ForeignPortsFile = "allow-foreign-ports"
 // BundlesDir holds the directories and files that were uploaded for the cluster's services.
 const BundlesDir = "bundles"
 
+// StartsDir has a record of when each container became healthy, if its files are checked before it is replaced.
+const StartsDir = "starts"
+
 // LogsDir holds the output of removed containers.
 const LogsDir = "logs"
 
@@ -225,7 +228,7 @@ func (d *Dir) completeSetAside(to string) error {
 func (d *Dir) SetAsideForRejoin(clusterID string) (string, error) {
 	kept := func(name string) bool {
 		return name == keyFile || name == CrashLogDir || name == BundlesDir || name == AuditDir || name == LogsDir ||
-			name == StatsDir || name == RequestsDir
+			name == StatsDir || name == RequestsDir || name == StartsDir
 	}
 
 	to, err := d.createSetAside(clusterID)
@@ -240,7 +243,7 @@ func (d *Dir) SetAsideForRejoin(clusterID string) (string, error) {
 // interrupted move leaves a node that is not in a cluster.
 var clusterFiles = append([]string{
 	IdentityFile, ViewFile, CrashLogDir, RestartsDir, BundlesDir, LogsDir, AuditDir, StatsDir, RequestsDir, OutageFile,
-	"raft.db", "snapshots",
+	"raft.db", "snapshots", StartsDir,
 }, secretFiles...)
 
 const setAsidePrefix = "left-"

@@ -136,6 +136,7 @@ func Command(session *cli.Session) *cobra.Command {
 	f.StringVar(&o.imagesFrom, "images-from", "", "Deploy the images that this `PROJECT` runs, instead of building")
 	o.source.register(cmd)
 	AddLockFlag(cmd, &o.lockTimeout)
+	AddDiscardFilesFlag(cmd, &o.discardFiles)
 	f.Var(session.ProjectFlag(), "project-name", "Project of the services, instead of a Compose file's name: or directory (same as -p)")
 	f.BoolVar(&o.clash.separate, "separate", false,
 		"Rename a service or volume to PROJECT-NAME if another project uses its name")

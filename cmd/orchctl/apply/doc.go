@@ -9,6 +9,7 @@
 //  3. check*.go refuse what cannot work, and volume_*.go choose the data of new volumes.
 //  4. image_build.go builds and pushes the images, or image_promote.go takes those of another project.
 //  5. plan.go asks the cluster for the plans, and plan_table.go prints them. prune.go adds the deletions.
+//     written_files.go refuses to replace containers whose files would be lost.
 //  6. confirm.go asks the user.
 //  7. checkpoint.go takes a checkpoint of the volumes.
 //  8. apply.go sends the changes, as one deployment of each project (deployment.go).

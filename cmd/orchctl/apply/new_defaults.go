@@ -19,8 +19,8 @@ func (a *applier) noteAwaitedProtections(plans []Result) {
 		return
 	}
 	cli.PrintLine(a.Stderr, "note: some protections await 'orchctl upgrade --finish': until then, a version that "+
-		"fails its requests or lacks a port still rolls out, other services do not wait for a migration, and a "+
-		"rollback can remove access rules")
+		"fails its requests or lacks a port still rolls out, other services do not wait for a migration, a "+
+		"rollback can remove access rules, and an update drops what containers wrote to mounted source code and copies")
 }
 
 // isNewDefault reports whether an unchanged file can make that change once an upgrade is finished.

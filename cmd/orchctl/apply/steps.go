@@ -21,7 +21,7 @@ type settings struct {
 	alwaysBuild, noBuild              bool
 	yes, force, dry, prune            bool
 	importData, startEmpty, takeOver  bool
-	share                             bool
+	share, discardFiles               bool
 	useVolumes                        map[string]string // see specFile.volumeChoices
 	waitLimit, lockTimeout            time.Duration
 	atomic, noCheckpoint              bool
@@ -134,6 +134,11 @@ func (a *applier) applyInput(input compose.Input) error {
 	if err != nil {
 		return err
 	}
+
+	planned := change{file, specs, plans, imports}
+	if err := a.checkWrittenFiles(planned); err != nil {
+		return err
+	}
 	if err := a.planDeployments(input, specs, plans); err != nil {
 		return err
 	}
@@ -144,7 +149,7 @@ func (a *applier) applyInput(input compose.Input) error {
 	}
 
 	a.warnOfUnlistedHosts(specs)
-	return a.target().deploy(change{file, specs, plans, imports})
+	return a.target().deploy(planned)
 }
 
 // requestContext returns a context that expires after --timeout. Each request gets its own, so that

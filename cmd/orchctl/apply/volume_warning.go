@@ -70,19 +70,10 @@ func (a *applier) warnOfLostWrites(plans []Result) {
 	}
 }
 
-// showsLostWrite reports whether a plan warns of a mount. Each plan that starts a container does, but an unlikely loss
-// is not repeated.
+// showsLostWrite reports whether a plan warns of a mount. Each plan that starts a container does.
 func (a *applier) showsLostWrite(p Result, l compose.LostWrite) bool {
-	if l.Source == "" { // an anonymous volume is meant for data, and a move loses them too
-		return true
-	}
-
-	if !p.startsContainer() && !a.showsAll() {
-		a.notes.keep(l.String())
-		return false
-	}
-
-	return !l.Unlikely || a.notes.add(l.String()) || p.Base == 0
+	isAnonymous := l.Source == "" // such a volume is meant for data, and a move loses them too
+	return isAnonymous || p.startsContainer() || a.showsAll()
 }
 
 // dataRisks returns the warnings about the volumes of a plan, and those of its image.

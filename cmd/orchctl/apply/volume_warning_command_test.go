@@ -196,7 +196,7 @@ type everyBundle struct{ api.BundleStore }
 func (everyBundle) FetchBundle(context.Context, string, bool) (bool, error) { return true, nil }
 
 // serveWithBundles returns a cluster that accepts copies of files.
-func serveWithBundles(t *testing.T) *clitest.VolumeCluster {
+func serveWithBundles(t *testing.T, edits ...func(*server.Backend)) *clitest.VolumeCluster {
 	c := clitest.NewVolumeCluster(t)
 	socket, err := net.Listen("unix", "bundles.sock")
 	if err != nil {
@@ -204,8 +204,19 @@ func serveWithBundles(t *testing.T) *clitest.VolumeCluster {
 	}
 	t.Setenv("ORCH_ADDR", "./bundles.sock")
 
+	peers := map[string]*api.Client{}
+	for node := range c.Stores {
+		peers[node] = api.NewClient("./"+node+".sock", nil)
+		t.Cleanup(func() { peers[node].Close() })
+	}
+
 	backend := c.Backend()
 	backend.Proposer, backend.Bundles = c, everyBundle{}
+	backend.Volumes = new(c.Access("n1", peers))
+	for _, edit := range edits {
+		edit(&backend)
+	}
+
 	admin := server.WithIdentify(func(*http.Request) api.Identity { return api.Identity{Role: fsm.RoleAdmin} })
 	var running sync.WaitGroup
 	running.Go(func() { server.New(backend, slog.New(slog.DiscardHandler), admin).Run(t.Context(), socket) })
@@ -215,32 +226,32 @@ func serveWithBundles(t *testing.T) *clitest.VolumeCluster {
 
 func TestPlanEndsWithLostWritesByPath(t *testing.T) {
 	c := serveWithBundles(t)
-	if err := os.Mkdir("site", 0o755); err != nil {
-		t.Fatal(err)
-	}
-	clitest.WriteTestFile(t, "site/index.php", "x")
-	clitest.WriteTestFile(t, "app.conf", "x")
 	write := func(wiki, cache int) {
 		clitest.WriteTestFile(t, "compose.yaml", fmt.Sprintf(`name: shop
 services:
-  wiki: {image: 'wiki:%d', volumes: ['./site:/srv', './app.conf:/app.conf']}
+  wiki: {image: 'wiki:%d', volumes: ['./pages.dat:/pages.dat']}
   cache: {image: 'cache:%d'}`, wiki, cache))
 	}
 	lastParagraph := func(out string) string { return out[strings.LastIndex(out, "\n\n")+2:] }
-	const site, conf = "warning: ./site (/srv in wiki): each container", "warning: ./app.conf (/app.conf in wiki)"
+	const database = "warning: ./pages.dat (/pages.dat in wiki): this is a SQLite database"
 
 	write(1, 1)
-	out := clitest.MustRun(t, "apply", "--dry-run")
-	clitest.WantText(t, lastParagraph(out), site, conf)
-	if strings.Contains(out, "volumes[") || strings.Contains(lastParagraph(out), "is new") {
-		t.Errorf("want the warnings only at the end:\n%s", out)
+	clitest.WriteTestFile(t, "pages.dat", "x")
+	if out := clitest.MustRun(t, "apply"); strings.Contains(out, "warning") {
+		t.Errorf("a copy whose writes are checked has a warning:\n%s", out)
 	}
 
-	stdout, stderr, err := clitest.RunWithStreams(t, "apply -o json")
+	clitest.WriteTestFile(t, "pages.dat", "SQLite format 3\x00")
+	out := clitest.MustRun(t, "apply", "--dry-run")
+	clitest.WantText(t, lastParagraph(out), database)
+	if strings.Count(out, "SQLite") != 1 {
+		t.Errorf("want the warning only at the end:\n%s", out)
+	}
+
+	stdout, stderr, err := clitest.RunWithStreams(t, "apply -o json --yes")
 	if err != nil || !json.Valid([]byte(stdout)) {
 		t.Fatalf("output = %q, %v; want JSON", stdout, err)
 	}
-	clitest.WantText(t, stderr, site, conf)
 
 	write(1, 2)
 	if out := clitest.MustRun(t, "apply", "--yes"); strings.Contains(out, "warning") {
@@ -249,11 +260,11 @@ services:
 
 	c.Start("wiki", 1, "n1")
 	write(2, 2)
+	_, stderr, _ = clitest.RunWithStreams(t, "apply -o json --dry-run")
+	clitest.WantText(t, stderr, database)
+
 	fmt.Fprintln(clitest.OpenPseudoTerminal(t), "n")
 	out, err = clitest.Run(t, "apply")
 	clitest.WantError(t, err, "nothing was done")
-	clitest.WantText(t, lastParagraph(out), site, "of the mount Apply these changes?")
-	if strings.Contains(out, conf) {
-		t.Errorf("the warning about configuration is repeated:\n%s", out)
-	}
+	clitest.WantText(t, lastParagraph(out), database, "and mount that Apply these changes?")
 }

@@ -89,7 +89,7 @@ func (cr *converter) refuseMount(text string, at ...string) {
 // warnOfDatabase records that the only current version of a database is in a running container.
 func (cr *converter) warnOfDatabase(service, source, target string) {
 	const text = "this is a SQLite database, and its writes are lost when the container is replaced; " +
-		"to keep them, first copy it out with 'orchctl exec', with any -wal file and while nothing writes; " +
+		"to keep them, first copy it out with 'orchctl cp', with any -wal file and while nothing writes; " +
 		"then put it into a directory, and mount that"
 	cr.addLostWrite(service, LostWrite{Source: source, Target: target, Text: text})
 }

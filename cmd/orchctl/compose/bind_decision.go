@@ -189,9 +189,7 @@ func (cr *converter) leaveOutCode(dir *plannedDir) {
 		if u.inImage {
 			cr.addNote("left out: the image is built with this source code", u.at...)
 			if !u.readOnly {
-				const text = "what the program writes there is lost at each update; " +
-					"to keep a directory such as uploads or media, mount it on its own"
-				cr.addLostWrite(u.service.Name, LostWrite{Source: dir.name, Target: u.target, Text: text})
+				cr.addUnsavedMount(u.service.Name, dir.name, u.target, u.at)
 			}
 			cr.refuseDatabase(dir, u)
 		}

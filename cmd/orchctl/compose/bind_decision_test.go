@@ -41,7 +41,7 @@ func TestAdviceFitsTheService(t *testing.T) {
 	files := localFiles{"Dockerfile": copyingDockerfile, "db.sqlite3": "SQLite\x00", "conf/a.conf": "x"}
 	for service, ending := range map[string]string{
 		"build: ., volumes: ['.:/app']":                 "to accept the loss, set 'x-orch: {as: copy}'",
-		"image: x, volumes: ['./conf:/etc/a']":          writableCopyNote,
+		"image: x, volumes: ['./conf:/etc/a']":          copyNote,
 		"image: x, volumes: ['./acme.json:/acme.json']": "create it; if it is meant to be a directory, set 'x-orch: {as: volume}' in the long form of the mount",
 	} {
 		p, err := readBinds(t, "a: {"+service+"}", files, Cluster{})

@@ -129,7 +129,8 @@ func (cr *converter) mountDirectory(dir *plannedDir, u *bindUse, m *serviceMount
 		cr.noteUnsealedFiles(dir, u.at)
 
 		if !u.readOnly && dir.chosen == "" {
-			cr.warnOfWritableCopy(dir, u)
+			cr.addUnsavedMount(u.service.Name, dir.name, u.target, u.at)
+			cr.explain(copyNote, u.at...)
 		}
 	}
 
@@ -213,7 +214,7 @@ func (cr *converter) mountFile(s types.ServiceConfig, v types.ServiceVolumeConfi
 		m.bundles = append(m.bundles, appspec.Bundle{Target: target, Digest: cr.addBundle(archive),
 			Writable: !v.ReadOnly})
 		if !v.ReadOnly && chosen == nil {
-			cr.warnOfWritableFile(s.Name, v.Source, target)
+			cr.addUnsavedFile(s.Name, v.Source, target, at)
 		}
 		if hasVariables && chosen == nil {
 			cr.addNote(tooLargeToSeal(file), at...)

@@ -33,7 +33,9 @@ type Binds struct {
 	HostPaths []HostPath
 	// SourceTargets are the mounts that are left out, because the image has their source code.
 	SourceTargets []SourceTarget
-	// LostWrites are the writable mounts that keep nothing.
+	// Directory is what the relative sources of mounts are relative to.
+	Directory string
+	// LostWrites are the mounts whose data are lost.
 	LostWrites []LostWrite
 	// Refusals are the reasons why the specs must not be applied; see Input.ListRefusals.
 	Refusals []error
@@ -70,6 +72,7 @@ type bindPlan struct {
 	dirs map[string]*plannedDir // by path
 	// relative has the paths that the file writes relative to the project (true) or to ~ (false).
 	relative map[string]bool
+	unsaved  map[string]appspec.UnsavedMounts // by the service's name in the file
 }
 
 // plannedDir is a directory beside the Compose file that services mount.
@@ -119,7 +122,7 @@ func (cr *converter) planBinds() (volumes []string) {
 	}
 
 	slices.Reverse(cr.binds.Imports)
-	cr.binds.Volumes = volumes
+	cr.binds.Volumes, cr.binds.Directory = volumes, cr.project.WorkingDir
 	return volumes
 }
 

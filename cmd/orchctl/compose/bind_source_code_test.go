@@ -62,7 +62,7 @@ func TestIgnoredFilesOfSourceCodeAreSentOrNamed(t *testing.T) {
 	if f := p.Specs[0].Files[0]; !f.Secret {
 		t.Errorf("%s is not sealed", f.Target)
 	}
-	wantNotes(t, p, "(see .dockerignore): models/a.bin. Mount", "lost at each update; to keep a directory such as uploads")
+	wantNotes(t, p, "(see .dockerignore): models/a.bin. Mount")
 }
 
 func wantNotes(t *testing.T, p Project, texts ...string) {

@@ -49,6 +49,7 @@ func (cr *converter) convertService(s types.ServiceConfig) (spec appspec.Spec, e
 	if cmp.Or(cr.cluster.Level, fsm.NewestLevel) >= fsm.DeploymentLevel {
 		guessed := !cr.keepsEarlierDefaults(s.Name) && specfile.MappingValue(extension, "health") == nil
 		spec.Source.Marks = appspec.SpecMarks{Compose: true, GuessedCheck: guessed}
+		spec.Source.Marks.UnsavedMounts = cr.binds.unsaved[s.Name]
 	}
 
 	cr.markWorker(s, &spec)

@@ -108,7 +108,7 @@ func (e *EnvFlags) checkChoice(project string, services []string) error {
 func (e *EnvFlags) Run(cmd *cobra.Command, session *cli.Session, c *api.Client, request api.EnvRequest) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), session.Timeout)
 	defer cancel()
-	change := &envChange{Session: session, EnvFlags: *e, cmd: cmd, request: request}
+	change := &envChange{Session: session, EnvFlags: *e, cmd: cmd, request: request, discardFiles: true}
 	return change.run(ctx, c, change.sendRequest)
 }
 
@@ -119,6 +119,8 @@ type envChange struct {
 	cmd     *cobra.Command
 	request api.EnvRequest
 	project string // that of the services, once run has found it
+	// discardFiles is set by its flag, and for the commands that must not wait for files, such as a rollback.
+	discardFiles bool
 }
 
 // envResult is what a command has done: its verb applies to the variables with these names.
@@ -144,6 +146,7 @@ func (a Commands) bindEnvChange(
 ) *cobra.Command {
 	e := newEnvChange(cmd)
 	e.Add(cmd)
+	apply.AddDiscardFilesFlag(cmd, &e.discardFiles)
 	rule := selection.Rule{
 		Flag: "service", Changes: true, Destroys: selection.Always, Whole: true, Absent: selection.InFile,
 	}
@@ -220,6 +223,10 @@ func (e *envChange) run(ctx context.Context, c *api.Client, send envSender) (err
 		c, giveUpLock = lock.Client, lock.GiveUp
 	}
 
+	if err := e.checkWrittenFiles(c); err != nil {
+		return err
+	}
+
 	ctx, cancel := context.WithTimeout(e.cmd.Context(), e.Timeout)
 	defer cancel()
 
@@ -240,6 +247,32 @@ func (e *envChange) run(ctx context.Context, c *api.Client, send envSender) (err
 	}
 
 	return await.HealthChecks(e.cmd.Context(), e.Session, c, await.ServicesOf(rollouts), began, e.wait)
+}
+
+// checkWrittenFiles refuses a request that would replace containers whose files would be lost.
+func (e *envChange) checkWrittenFiles(c *api.Client) error {
+	if e.discardFiles {
+		return nil
+	}
+
+	files, err := apply.FindWrittenFiles(e.cmd.Context(), e.Session, c, e.request.Services)
+	if err != nil || len(files) == 0 {
+		return err
+	}
+
+	ctx, cancel := context.WithTimeout(e.cmd.Context(), e.Timeout)
+	defer cancel()
+
+	dry := e.request
+	dry.Dry = true
+	changes, err := c.ChangeEnv(ctx, dry)
+	if err != nil {
+		return err
+	}
+
+	return files.Only(func(service string) bool {
+		return slices.ContainsFunc(changes, func(c api.EnvChange) bool { return c.Service == service && c.Changed })
+	}).Refusal()
 }
 
 // report prints the result of the request, and returns the rollouts to wait for.

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/apply"
 	"orch/cmd/orchctl/cli/selection"
 )
 
@@ -22,6 +23,7 @@ FROM may have been removed. TO need not exist yet, if the directory's Compose fi
 	}
 	e := newEnvChange(cmd)
 	e.addWaits(cmd)
+	apply.AddDiscardFilesFlag(cmd, &e.discardFiles)
 
 	rule := selection.Rule{Args: 2, Changes: true, Destroys: selection.Always, Absent: selection.InFile}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {

@@ -21,6 +21,7 @@ A second rollback undoes the first. A change by 'orchctl postgres password' cann
 	}
 	e := newEnvChange(cmd)
 	e.addWaits(cmd)
+	e.discardFiles = true
 	rule := selection.Rule{Changes: true, Whole: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, _ []string) error {
 		e.Session, e.request.Project = a.Session, a.Project.Name

@@ -12,6 +12,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/app/deployment"
+	"orch/cmd/orchctl/apply"
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/cli/await"
 	"orch/cmd/orchctl/cli/selection"
@@ -22,6 +23,7 @@ import (
 func (a Commands) Restart() *cobra.Command {
 	var wait time.Duration
 	var why string
+	var discardFiles bool
 	cmd := &cobra.Command{
 		Use: "restart [SERVICE…]", Short: "Restart services or a project with a rolling update",
 		Long: `Restart a service's containers with a rolling update, and wait until it has finished. A service
@@ -36,12 +38,16 @@ Services that are stopped, run once or have completed are skipped.`,
 
 	cmd.Flags().StringVar(&why, "why", "", "Reason to record in the history")
 	await.AddFlag(cmd, &wait, await.RolloutWait, "all containers have been replaced")
+	apply.AddDiscardFilesFlag(cmd, &discardFiles)
 
 	rule := selection.Rule{Args: selection.AllArgs, Changes: true, Whole: true}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		stages, err := a.StagesOf(cmd, args, "Restart")
 		if err == nil && len(args) == 0 {
 			stages, err = a.onlyRunning(cmd, stages)
+		}
+		if err == nil && !discardFiles {
+			err = a.checkWrittenFiles(cmd, slices.Concat(stages...))
 		}
 		if err != nil {
 			return err
@@ -58,6 +64,14 @@ Services that are stopped, run once or have completed are skipped.`,
 
 		// A check that has not passed holds up no later stage.
 		return deployment.WaitForHealthChecks(a.Invocation, cmd, slices.Concat(stages...), began, wait)
+	})
+}
+
+// checkWrittenFiles refuses the restart of all services if the containers of one have files that would be lost.
+func (a invocation) checkWrittenFiles(cmd *cobra.Command, services []string) error {
+	return a.WithClient(cmd, func(_ context.Context, c *api.Client) error {
+		files, err := apply.FindWrittenFiles(cmd.Context(), a.Session, c, services)
+		return cmp.Or(err, files.Refusal())
 	})
 }
 

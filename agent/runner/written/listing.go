@@ -1,0 +1,135 @@
+// Package written finds the files that a container has written to mounts that keep nothing, although Compose would
+// have kept them. It leaves out caches, logs and temporary files (names.go), and what a start generates (starts.go).
+//
+// Its memory does not grow with the number of files. It follows no link, because the container controls them.
+package written
+
+import (
+	"errors"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"orch/agent/api"
+	"orch/fsm/appspec"
+)
+
+// maxPaths limits the result. The user has to act on each, and the next listing finds further ones.
+const maxPaths = 20
+
+// ErrEnough ends a listing that has found as much as it should.
+var ErrEnough = errors.New("enough files were found")
+
+// File is a regular file of a container.
+type File struct {
+	Path              string // absolute, in the container
+	Size              int64
+	Modified, Changed time.Time // its content, and its inode
+}
+
+// Listing collects the files of one container, by the directories that would have to be mounted.
+type Listing struct {
+	Mounts []appspec.UnsavedMount
+	// Covered are paths that will be mounted. Their files are listed under these paths, and marked.
+	Covered []string
+	Starts  Starts
+	// StopAtFirst ends the listing at the first file that is not covered.
+	StopAtFirst bool
+
+	Paths     []api.WrittenPath
+	uncovered int // how many of Paths are not covered
+}
+
+// isWithin reports whether p is dir or lies below it.
+func isWithin(dir, p string) bool {
+	rest, found := strings.CutPrefix(p, dir)
+	return found && (rest == "" || rest[0] == '/')
+}
+
+// locate returns the innermost mount that has a path, and the path's name in it. A mount's own name is its last
+// element.
+func (l *Listing) locate(p string) (mount appspec.UnsavedMount, name string) {
+	for _, m := range l.Mounts {
+		if isWithin(m.Target, p) && len(m.Target) > len(mount.Target) {
+			mount = m
+		}
+	}
+	if p == mount.Target {
+		return mount, path.Base(p)
+	}
+	return mount, strings.TrimPrefix(p, mount.Target+"/")
+}
+
+// MayList reports whether a file at that path could be listed. It is for callers that do not use Walk.
+func (l *Listing) MayList(p string) bool {
+	mount, name := l.locate(p)
+	if mount.Target == "" || isDisposableFile(name) {
+		return false
+	}
+
+	for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
+		if isDisposableDir(dir) {
+			return false
+		}
+	}
+	return true
+}
+
+// Add lists a file, unless it is disposable or a start has written it. Its only error is ErrEnough.
+func (l *Listing) Add(f File) error {
+	mount, name := l.locate(f.Path)
+	isMarker := f.Size == 0 && !isUpload(name) // such as a heartbeat
+	if isMarker || l.Starts.wrote(name, f) || !l.MayList(f.Path) {
+		return nil
+	}
+
+	found := l.pathFor(mount, name, f.Path)
+	i := slices.IndexFunc(l.Paths, func(p api.WrittenPath) bool { return p.Path == found.Path })
+	if i < 0 {
+		i = len(l.Paths)
+		l.Paths = append(l.Paths, found)
+		if !found.Covered {
+			l.uncovered++
+		}
+	}
+
+	p := &l.Paths[i]
+	p.Files = min(p.Files+1, api.MaxWrittenFiles)
+	if p.Newest == "" || f.Modified.After(p.NewestTime) {
+		p.Newest = f.Path
+		p.NewestSize = f.Size
+		p.NewestTime = f.Modified
+	}
+
+	if l.uncovered >= maxPaths || (l.StopAtFirst && l.uncovered > 0) {
+		return ErrEnough
+	}
+	return nil
+}
+
+// pathFor returns the entry, still without files, under which a file is listed.
+func (l *Listing) pathFor(mount appspec.UnsavedMount, name, file string) api.WrittenPath {
+	p := api.WrittenPath{Source: mount.Source, Target: mount.Target}
+	for _, covered := range l.Covered {
+		if isWithin(mount.Target, covered) && isWithin(covered, file) && len(covered) > len(p.Path) {
+			p.Path, p.Covered = covered, true
+		}
+	}
+	if p.Covered {
+		return p
+	}
+
+	p.Path = file
+	if dir := directoryToMount(name); dir != "" {
+		p.Path = path.Join(mount.Target, dir)
+	}
+	return p
+}
+
+// isCounted reports whether more files in a directory would change nothing. Skipping it leaves time for the others.
+func (l *Listing) isCounted(dir string) bool {
+	return slices.ContainsFunc(l.Paths, func(p api.WrittenPath) bool {
+		return p.Files == api.MaxWrittenFiles && isWithin(p.Path, dir)
+	})
+}

@@ -1,0 +1,110 @@
+package written
+
+import (
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// This file judges a file by its name, which is relative to its mount.
+
+var (
+	// temporaryDirRE matches the directories that hold no data, wherever they are.
+	temporaryDirRE = regexp.MustCompile(`(?i)^(.*[-_.])?(caches?|te?mp)$|^(__pycache__|node_modules)$`)
+	// disposableDirRE matches dependencies, logs and the working directories of frameworks and tools.
+	disposableDirRE = regexp.MustCompile(`(?i)^(` +
+		`vendor|bower_components|\.?venv|site-packages|.*\.egg-info|_build|deps|` +
+		`(.*[-_.])?logs?|pids|sockets|sessions?|flask_session|templates_c|debugbar|clockwork|coverage|htmlcov|` +
+		`\.(git|.*cache|next|nuxt|output|svelte-kit|astro|angular|turbo|vite|swc|nyc_output|gunicorn)|` +
+		`\.(npm|yarn|pnpm-store|pm2|bun|deno|bundle|gem|composer|gradle|m2|cargo|ipython))$`)
+	// disposablePathRE matches such directories that only their parent identifies.
+	disposablePathRE = regexp.MustCompile(`(^|/)(storage/framework|static/(admin|rest_framework)|` +
+		`\.config/(psysh|configstore|matplotlib|nextjs-nodejs))$`)
+	// outputDirRE matches the directories that a build fills. Programs also put their uploads there.
+	outputDirRE = regexp.MustCompile(`(?i)^(dist|builds?|target|obj|packs|vite(-dev|-ssr)?|webpack_bundles|` +
+		`static[-_]?(files|root)|collected[-_]?static)$`)
+
+	disposableFileRE = regexp.MustCompile(`(?i)` +
+		`\.(log|out|err)([-_.][\d_.T-]*(gz|bz2|xz|zst|zip)?)?$|[-_.]log(\.txt)?$|^logs?\.txt$|` +
+		`\.(py[co]|pid|sock|lock|te?mp|sw[op]|tsbuildinfo|css\.map|js\.map)$|(~|-shm|_history|\.cache)$|` +
+		`^(celerybeat-schedule|celerybeat\.|\.coverage|\.sprockets-manifest-)|^core(\.\d+)?$|` +
+		`^\.(\w+cache|viminfo|lesshst|wget-hsts|.*-audit\.json)$|` +
+		`^(\w*schema\.rb|structure\.sql|package-lock\.json|pnpm-lock\.yaml|next-env\.d\.ts|` +
+		`(mix-manifest|webpack-stats)\.json)$`)
+	// compiledAssetRE matches what Rails compiles, whose names have a digest.
+	compiledAssetRE = regexp.MustCompile(`(^|/)public/assets/(.*-[0-9a-f]{8,}\.[^/]+|\.manifest\.json)$`)
+	databaseFileRE  = regexp.MustCompile(`(?i)\.(db3?|s3db|sqlite\d?|duckdb|bolt)(-wal)?$`)
+
+	uploadDirRE = regexp.MustCompile(`(?i)^(.*[-_])?(uploads?|uploaded|attachments)([-_].*)?$`)
+	mediaDirRE  = regexp.MustCompile(`(?i)^media([-_]?(files|root))?$`)
+	assetDirRE  = regexp.MustCompile(`(?i)^(static|assets)$`)
+	dataDirRE   = regexp.MustCompile(`(?i)^(storage|data|files)$`)
+	// codeDirRE matches the directories that are likely to hold source code too.
+	codeDirRE = regexp.MustCompile(`(?i)^(src|app|lib|bin|conf|config|public|static|assets|www|html|server|db|` +
+		`database|routes|views|templates|migrations|dist|build)$`)
+	// generatedDirRE matches the names that a program derives from a date, an ID or a hash.
+	generatedDirRE = regexp.MustCompile(`\d|^.{1,2}$`)
+)
+
+// uploadDepth returns the index of the first directory that is meant for uploads, or -1.
+func uploadDepth(dirs []string) int {
+	isBuilt := false
+	for i, dir := range dirs {
+		if uploadDirRE.MatchString(dir) || (!isBuilt && mediaDirRE.MatchString(dir)) {
+			return i
+		}
+		isBuilt = isBuilt || outputDirRE.MatchString(dir) || assetDirRE.MatchString(dir)
+	}
+	return -1
+}
+
+func parentsOf(name string) []string {
+	parts := strings.Split(name, "/")
+	return parts[:len(parts)-1]
+}
+
+// isUpload reports whether a file or directory is inside a directory for uploads, where users choose the names.
+func isUpload(name string) bool { return uploadDepth(parentsOf(name)) >= 0 }
+
+// isDisposableDir reports whether nothing in a directory is worth keeping. It does not judge the parents.
+func isDisposableDir(name string) bool {
+	base := path.Base(name)
+	if temporaryDirRE.MatchString(base) {
+		return true
+	}
+	return !isUpload(name) && (disposableDirRE.MatchString(base) || disposablePathRE.MatchString(name))
+}
+
+// isDisposableFile reports whether a file is not worth keeping, although isDisposableDir has passed its parents.
+func isDisposableFile(name string) bool {
+	if isUpload(name) {
+		return false
+	}
+
+	isOutput := slices.ContainsFunc(parentsOf(name), outputDirRE.MatchString) && !isDatabase(name)
+	return isOutput || disposableFileRE.MatchString(path.Base(name)) || compiledAssetRE.MatchString(name)
+}
+
+func isDatabase(name string) bool { return databaseFileRE.MatchString(name) }
+
+// directoryToMount returns the directory whose volume would keep a file and later ones of its kind. It returns "" if
+// a volume would hide source code.
+func directoryToMount(name string) string {
+	dirs := parentsOf(name)
+	depth := uploadDepth(dirs)
+	if i := slices.IndexFunc(dirs, dataDirRE.MatchString); i >= 0 && (depth < 0 || i < depth) {
+		depth = i
+	}
+	if depth >= 0 {
+		return path.Join(dirs[:depth+1]...)
+	}
+
+	if i := slices.IndexFunc(dirs, generatedDirRE.MatchString); i > 0 && !codeDirRE.MatchString(dirs[i-1]) {
+		dirs = dirs[:i]
+	}
+	if len(dirs) == 0 || codeDirRE.MatchString(dirs[len(dirs)-1]) {
+		return ""
+	}
+	return path.Join(dirs...)
+}

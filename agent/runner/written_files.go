@@ -1,0 +1,245 @@
+package runner
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"orch/agent/api"
+	"orch/agent/runner/engine"
+	"orch/agent/runner/written"
+	"orch/fsm"
+	"orch/fsm/appspec"
+)
+
+// Under Compose, what a container writes to a bind mount stays on the host. Where the mount was left out or copied,
+// it is only in the container. So commands ask for such files before they replace containers, and the node keeps a
+// container that has any, whatever replaces it.
+
+const (
+	// writtenListTimeout limits a listing. One that reads the container's layer takes milliseconds.
+	writtenListTimeout = 4 * time.Second
+	// maxWrittenListings limits the containers that one request lists at once.
+	maxWrittenListings = 4
+	// maxChangedPaths limits the paths that the engine is asked about, each of which takes a request.
+	maxChangedPaths = 2000
+)
+
+// FileFinder is an engine that can tell which files a container has written.
+type FileFinder interface {
+	LocateFiles(ctx context.Context, id string) (engine.FileLocations, error)
+	// ChangedPaths and StatPath are slow, and only for a container whose layer this process cannot read.
+	ChangedPaths(ctx context.Context, id string, visit func(path string) error) error
+	StatPath(ctx context.Context, id, path string) (engine.PathInfo, error)
+}
+
+// checksWrittenFiles is false for a preview, whose data are disposable, and for a service that only starts and exits.
+func checksWrittenFiles(v *fsm.State, sv fsm.Service) bool {
+	return !sv.Spec.RunOnce && !v.IsPreview(sv.Spec.Project)
+}
+
+// revisionOfContainer returns the newest revision of a container's build, which its row may have left.
+func revisionOfContainer(sv fsm.Service, c Container) fsm.Revision {
+	build, _ := strconv.ParseUint(c.Labels[LabelRevision], 10, 64) // without it, the newest spec stands in
+	if i := slices.IndexFunc(sv.Revisions, func(r fsm.Revision) bool { return r.Number == build }); i >= 0 {
+		build = sv.Revisions[i].Build
+	}
+	return sv.RevisionOf(fsm.Container{Build: build})
+}
+
+// unsavedMountsOf returns the mounts to check in a container: those that a request names, and those of its service.
+// The newest revision has them if 1.0.0 has applied the container's own.
+func (r *Runner) unsavedMountsOf(v *fsm.State, c Container, named appspec.UnsavedMounts) []appspec.UnsavedMount {
+	sv, _ := v.Service(c.Labels[LabelService])
+	hasRun := c.State != stateCreated && c.State != stateRemoving && c.State != stateDead
+	isReplica := rowKeyOf(c).number > 0 && c.Labels[LabelTask] == "" && !c.IsKept()
+	if r.cfg.FileFinder == nil || !hasRun || !isReplica {
+		return nil
+	}
+	if !hasService(v, c) || !checksWrittenFiles(v, sv) {
+		return nil
+	}
+
+	return (named + "\n" + sv.Newest().Marks.UnsavedMounts + revisionOfContainer(sv, c).Marks.UnsavedMounts).List()
+}
+
+// WrittenFiles lists what this node's containers of a service have written to their mounts that keep nothing.
+func (r *Runner) WrittenFiles(ctx context.Context, q api.WrittenFilesQuery) (all api.WrittenFiles, err error) {
+	ctx, cancel := context.WithTimeout(ctx, writtenListTimeout)
+	defer cancel()
+
+	labels := r.nodeLabels()
+	labels[LabelService] = q.Service
+	containers, err := r.engine.List(ctx, labels)
+	if err != nil {
+		return all, fmt.Errorf("list containers: %w", err)
+	}
+
+	v := r.views.View()
+	listings := make([]written.Listing, len(containers))
+	errs := make([]error, len(containers))
+
+	var lists errgroup.Group
+	lists.SetLimit(maxWrittenListings)
+	for i, c := range containers {
+		listings[i] = written.Listing{Mounts: r.unsavedMountsOf(v, c, q.Mounts), Covered: q.Covered}
+		if len(listings[i].Mounts) > 0 {
+			lists.Go(func() error { errs[i] = r.listWritten(ctx, v, c, &listings[i]); return nil })
+		}
+	}
+	lists.Wait()
+
+	for i, c := range containers {
+		for _, p := range listings[i].Paths {
+			p.Number = rowKeyOf(c).number
+			all.Paths = append(all.Paths, p)
+		}
+		if errs[i] != nil {
+			all.Unchecked = append(all.Unchecked, fmt.Sprintf("%s on %s: %v", rowKeyOf(c), r.cfg.Node, errs[i]))
+		}
+	}
+	return all, nil
+}
+
+// listWritten fills a listing of a container. After an error, the listing may lack files.
+func (r *Runner) listWritten(ctx context.Context, v *fsm.State, c Container, listing *written.Listing) error {
+	sv, _ := v.Service(c.Labels[LabelService])
+	revision, record := revisionOfContainer(sv, c), r.readStartRecord(c.ID)
+
+	row, hasRow := v.Container(sv.Name, rowKeyOf(c).number)
+	isFirstStart := hasRow && row.Created == versionOf(c).created && row.Build == revision.Build && !row.Proven
+	if isFirstStart && record.FirstHealthy.IsZero() {
+		return nil
+	}
+
+	found, err := r.cfg.FileFinder.LocateFiles(ctx, c.ID)
+	if err == nil {
+		found.Layer = cmp.Or(found.Layer, record.Layer)
+		listing.Starts = record.starts(found, revision.Spec)
+		err = r.listMounts(ctx, c, found, listing)
+	}
+
+	if errors.Is(err, written.ErrEnough) || errors.Is(err, engine.ErrNotFound) {
+		return nil
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("the listing took more than %s", writtenListTimeout)
+	}
+	return err
+}
+
+// listMounts reads a copy where this node has put it, and source code in the container's layer. The layer has no
+// unchanged file, so the size of the image does not matter.
+func (r *Runner) listMounts(ctx context.Context, c Container, found engine.FileLocations, l *written.Listing) (err error) {
+	canReadLayer := isReadableDir(found.Layer)
+	needsEngine := false
+
+	for _, m := range l.Mounts {
+		source, isMounted := found.Binds[m.Target]
+		name, inFilesDir := strings.CutPrefix(source, r.cfg.FilesDir+string(filepath.Separator))
+		switch {
+		case inFilesDir:
+			err = errors.Join(err, l.Walk(ctx, r.cfg.FilesDir, name, m.Target))
+		case isMounted: // a volume
+			continue
+		case canReadLayer:
+			err = errors.Join(err, l.Walk(ctx, found.Layer, m.Target, m.Target))
+		default:
+			needsEngine = true
+		}
+
+		if errors.Is(err, written.ErrEnough) {
+			return err
+		}
+	}
+
+	if needsEngine {
+		err = errors.Join(err, r.listThroughEngine(ctx, c, l))
+	}
+	return err
+}
+
+func isReadableDir(dir string) bool {
+	f, err := os.Open(dir)
+	return err == nil && f.Close() == nil
+}
+
+// listThroughEngine is for a node that lacks root, or whose engine has no layers or runs in a virtual machine.
+func (r *Runner) listThroughEngine(ctx context.Context, c Container, l *written.Listing) error {
+	var paths []string
+	listErr := r.cfg.FileFinder.ChangedPaths(ctx, c.ID, func(path string) error {
+		if len(paths) == maxChangedPaths {
+			return fmt.Errorf("it has changed more than %d files", maxChangedPaths)
+		}
+		if l.MayList(path) {
+			paths = append(paths, path)
+		}
+		return nil
+	})
+
+	for _, path := range paths {
+		info, err := r.cfg.FileFinder.StatPath(ctx, c.ID, path)
+		if errors.Is(err, engine.ErrNotFound) || (err == nil && !info.Mode.IsRegular()) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+
+		if err := l.Add(written.File{Path: path, Size: info.Size, Modified: info.Modified, Changed: info.Modified}); err != nil {
+			return err
+		}
+	}
+	return listErr
+}
+
+// killOrKeep is r.kill for a container that is replaced. It keeps one that has written files, or may have.
+func (r *Runner) killOrKeep(ctx context.Context, c Container) error {
+	v := r.views.View()
+	listing := written.Listing{Mounts: r.unsavedMountsOf(v, c, ""), StopAtFirst: true}
+	if len(listing.Mounts) == 0 {
+		return r.kill(ctx, c)
+	}
+
+	listCtx, cancel := context.WithTimeout(ctx, writtenListTimeout)
+	defer cancel()
+
+	listErr := r.listWritten(listCtx, v, c, &listing)
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if listErr == nil && len(listing.Paths) == 0 {
+		return r.kill(ctx, c)
+	}
+
+	reason := "its files could not be listed"
+	if len(listing.Paths) > 0 { // every role reads events, so they do not name files
+		reason = "it has written to " + listing.Paths[0].Target
+	} else {
+		r.log.Warn("failed to list the files of a container, keeping it", "container", c.Name, "reason", listErr)
+	}
+
+	_, err := r.keep(ctx, c, keepOptions{reason: reason})
+	return err
+}
+
+// stopOrKeep is like killOrKeep for r.stop. A container may write until it has exited.
+func (r *Runner) stopOrKeep(ctx context.Context, c Container, grace time.Duration) (killed bool, err error) {
+	if r.cfg.Keeper == nil || len(r.unsavedMountsOf(r.views.View(), c, "")) == 0 {
+		return r.stop(ctx, c, grace)
+	}
+
+	if killed, err = r.stopWithoutRemoving(ctx, c, grace); err != nil {
+		return false, err
+	}
+	return killed, r.killOrKeep(ctx, c)
+}

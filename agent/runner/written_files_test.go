@@ -1,0 +1,208 @@
+package runner_test
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"orch/agent/api"
+	"orch/agent/runner"
+	"orch/agent/runner/engine"
+	"orch/fsm"
+	"orch/fsm/appspec"
+)
+
+// writingNode runs acts/1, whose source code at /app was left out. Its layer is a real directory.
+type writingNode struct {
+	*testNode
+	layer string
+	// The engine's lock guards the other fields.
+	found       engine.FileLocations
+	hidesLayer  bool
+	cannotCheck bool
+}
+
+var sourceMarks = appspec.SpecMarks{Compose: true, SafeDefaults: true, UnsavedMounts: ".:/app\n"}
+
+func withWritingNode(t *testing.T, marks appspec.SpecMarks, f func(h *writingNode)) {
+	withTestNode(t, func(tn *testNode) {
+		h := &writingNode{testNode: tn, layer: tn.t.TempDir()}
+		h.found = engine.FileLocations{Created: time.Now(), Started: time.Now()}
+		h.apply(fsm.SetLevel{Level: fsm.SafeDefaultsLevel, Seen: h.index})
+
+		spec := appspec.Spec{Name: "acts", Image: "acts:1"}
+		spec.Health.StartTimeout = appspec.Duration(10 * time.Minute)
+		h.apply(fsm.PutService{Spec: spec.WithDefaults(), Marks: marks})
+
+		startsDir := h.t.TempDir()
+		h.edit = func(cfg *runner.Config) {
+			cfg.Keeper, cfg.FileFinder = fakeKeeper{h.engine}, h
+			cfg.StartsDir, cfg.Interval = startsDir, time.Minute
+		}
+		h.start()
+		h.place(1, "n1", 8000)
+		h.advance(soon)
+		f(h)
+	})
+}
+
+func (h *writingNode) LocateFiles(context.Context, string) (found engine.FileLocations, err error) {
+	h.engine.locked(func() {
+		found = h.found
+		if !h.hidesLayer {
+			found.Layer = h.layer
+		}
+		if h.cannotCheck {
+			err = errors.New("input/output error")
+		}
+	})
+	return found, err
+}
+
+func (h *writingNode) ChangedPaths(_ context.Context, _ string, visit func(string) error) error {
+	return fs.WalkDir(os.DirFS(h.layer), "app", func(name string, _ fs.DirEntry, _ error) error { return visit("/" + name) })
+}
+
+func (h *writingNode) StatPath(_ context.Context, _, path string) (engine.PathInfo, error) {
+	info, err := os.Stat(filepath.Join(h.layer, path))
+	if err != nil {
+		return engine.PathInfo{}, err
+	}
+	return engine.PathInfo{Mode: info.Mode(), Size: info.Size(), Modified: info.ModTime()}, nil
+}
+
+// writeAfter writes a file in a directory of /app, with the virtual time.
+func (h *writingNode) writeAfter(wait time.Duration, dir string) {
+	h.advance(wait)
+	file := filepath.Join(h.layer, "app", dir, "file")
+	err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte("x"), 0o644),
+		os.Chtimes(file, time.Now(), time.Now()))
+	if err != nil {
+		h.t.Fatal(err)
+	}
+}
+
+func (h *writingNode) becomeHealthy() {
+	h.apply(fsm.SetStatus{Row: h.row(1).Row(), Status: true})
+	h.advance(soon)
+}
+
+func (h *writingNode) wantListed(mounts appspec.UnsavedMounts, want ...string) {
+	h.t.Helper()
+	files, err := h.runner.WrittenFiles(h.t.Context(), api.WrittenFilesQuery{Service: "acts", Mounts: mounts})
+
+	var got []string
+	for _, p := range files.Paths {
+		got = append(got, strings.TrimPrefix(p.Path, "/app/"))
+	}
+	slices.Sort(got)
+	if err != nil || len(files.Unchecked) > 0 || !slices.Equal(got, want) {
+		h.t.Fatalf("listed %q, %q, %v; want %q", got, files.Unchecked, err, want)
+	}
+}
+
+func (h *writingNode) containerID() (id string) {
+	name := h.containerName(1)
+	h.engine.locked(func() { id = h.engine.find(name).ID })
+	return id
+}
+
+func TestSlowStartIsNotListedAndItsEndOutlastsTheDaemon(t *testing.T) {
+	for _, hidesLayer := range []bool{false, true} {
+		withWritingNode(t, sourceMarks, func(h *writingNode) {
+			h.engine.locked(func() { h.hidesLayer = hidesLayer })
+			h.writeAfter(30*time.Minute, "collected") // it has waited for its database
+			h.wantListed("")
+
+			h.becomeHealthy()
+			h.writeAfter(50*time.Second, "warmed")
+			h.writeAfter(20*time.Second, "invoices")
+			h.wantListed("", "invoices")
+
+			h.stop()
+			h.apply(fsm.SetStatus{Row: h.row(1).Row(), Status: false})
+			h.advance(time.Minute)
+			h.becomeHealthy()
+			h.start()
+			h.advance(soon)
+			h.wantListed("", "invoices")
+		})
+	}
+}
+
+func TestLaterStartHidesOnlyItsOwnFiles(t *testing.T) {
+	withWritingNode(t, sourceMarks, func(h *writingNode) {
+		h.writeAfter(time.Second, "collected")
+		h.becomeHealthy()
+		h.writeAfter(time.Hour, "invoices")
+
+		h.advance(time.Millisecond)
+		h.engine.locked(func() { h.found.Finished, h.found.Started = time.Now(), time.Now().Add(time.Second) })
+		h.writeAfter(2*time.Second, "compiled")
+		h.wantListed("", "invoices")
+
+		h.stop()
+		h.start()
+		h.writeAfter(2*time.Minute, "reports")
+		h.wantListed("", "invoices", "reports")
+
+		// A start that fails has not generated the files again.
+		h.advance(time.Hour)
+		h.engine.locked(func() { h.found.Finished, h.found.Started = time.Now(), time.Now() })
+		h.wantListed("", "invoices", "reports")
+	})
+}
+
+func TestContainerOfAnEarlierReleaseIsListedForTheMountsOfARequest(t *testing.T) {
+	withWritingNode(t, appspec.SpecMarks{Compose: true}, func(h *writingNode) {
+		h.stop()
+		h.writeAfter(time.Minute, "collected")
+		h.becomeHealthy()
+		h.writeAfter(2*time.Minute, "invoices")
+		h.advance(time.Hour)
+		h.start()
+		h.advance(soon)
+
+		h.wantListed("")
+		h.wantListed(sourceMarks.UnsavedMounts, "invoices")
+	})
+}
+
+func TestEveryReplacementKeepsAContainerThatHasWrittenFiles(t *testing.T) {
+	drain := func(h *writingNode) { h.apply(fsm.Drain{Row: h.row(1).Row(), Deadline: time.Now().UnixMilli()}) }
+	replacements := map[string]func(h *writingNode){
+		"stop":         func(h *writingNode) { drain(h); h.apply(fsm.Stop{Row: h.row(1).Row()}) },
+		"another port": func(h *writingNode) { h.relaunch(1, "n1", 8001) },
+		"another node": func(h *writingNode) { h.relaunch(1, "n2", 8000) },
+	}
+
+	for name, replace := range replacements {
+		for dir, isKept := range map[string]bool{"invoices": true, "logs": false, "unknown": true} {
+			t.Run(name+"/"+dir, func(t *testing.T) {
+				withWritingNode(t, sourceMarks, func(h *writingNode) {
+					id := h.containerID()
+					h.becomeHealthy()
+					if dir == "unknown" {
+						h.engine.locked(func() { h.cannotCheck = true })
+					} else {
+						h.writeAfter(time.Hour, dir)
+					}
+
+					replace(h)
+					h.advance(time.Minute)
+					if isKept {
+						h.wantKept(id)
+					} else {
+						h.wantKept()
+					}
+				})
+			})
+		}
+	}
+}

@@ -1,0 +1,195 @@
+package apply
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/cli"
+	"orch/cmd/orchctl/compose"
+	"orch/fsm"
+	"orch/fsm/appspec"
+)
+
+// A source mount that is left out, and a writable copy, keep nothing. So a command that replaces containers first
+// asks what they have written there. If that stays unknown it goes on, because a fix must not wait for a broken node,
+// and each node keeps a container that has such files.
+
+// AddDiscardFilesFlag defines --discard-files.
+func AddDiscardFilesFlag(cmd *cobra.Command, discard *bool) {
+	cmd.Flags().BoolVar(discard, "discard-files", false,
+		"Replace containers although files that they wrote to mounted source code or copies are lost")
+}
+
+// WrittenFiles are the files that would be lost with the containers of some services.
+type WrittenFiles []writtenPath
+
+// writtenPath is a directory or file of one container.
+type writtenPath struct {
+	api.WrittenPath
+	service, nameInFile string
+	// project is the directory of the Compose file. A command that reads none assumes the current one.
+	project string
+}
+
+// FindWrittenFiles asks what the containers of services have written. It warns of those that it cannot check.
+func FindWrittenFiles(ctx context.Context, s *cli.Session, c *api.Client, services []string) (WrittenFiles, error) {
+	var all WrittenFiles
+	for _, service := range services {
+		found, err := queryWrittenFiles(ctx, s, c, api.WrittenFilesQuery{Service: service})
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, found...)
+	}
+	return all, nil
+}
+
+// Only returns the files of the services for which keep is true.
+func (w WrittenFiles) Only(keep func(service string) bool) WrittenFiles {
+	return slices.DeleteFunc(slices.Clone(w), func(p writtenPath) bool { return !keep(p.service) })
+}
+
+func queryWrittenFiles(ctx context.Context, s *cli.Session, c *api.Client, q api.WrittenFilesQuery) (WrittenFiles, error) {
+	requestCtx, cancel := context.WithTimeout(ctx, s.Timeout)
+	defer cancel()
+
+	files, err := c.WrittenFiles(requestCtx, q)
+	isLeftToCommand := errors.Is(err, fsm.ErrNoSuchService) || errors.Is(err, api.ErrForbidden)
+	if isLeftToCommand || errors.Is(err, api.ErrNoRoute) { // a node of 1.0.0 lacks the route
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	for _, reason := range files.Unchecked {
+		cli.PrintLine(s.Stderr, "warning: cannot check for files that would be lost in %s; "+
+			"its node keeps a container that has any for 7 days, for 'orchctl cp --previous'", reason)
+	}
+
+	found := make(WrittenFiles, len(files.Paths))
+	for i, p := range files.Paths {
+		found[i] = writtenPath{WrittenPath: p, service: q.Service, nameInFile: q.Service}
+	}
+	return found, nil
+}
+
+// checkWrittenFiles refuses to replace containers whose files the new ones would lack. A dry run only warns.
+func (a *applier) checkWrittenFiles(c change) error {
+	isChecked := a.projects.level >= fsm.SafeDefaultsLevel && !a.target().isDisposable() && !a.rehearseOnly
+	if a.discardFiles || !isChecked {
+		return nil
+	}
+
+	var lost WrittenFiles
+	for i, spec := range c.specs {
+		if !a.mayReplaceContainers(c.plans[i]) {
+			continue
+		}
+
+		found, err := a.findLostFiles(c, spec)
+		if err != nil {
+			return err
+		}
+		lost = append(lost, found...)
+	}
+
+	if a.dry && len(lost) > 0 {
+		a.dataWarnings.WriteString("warning: apply will stop, because " + lost.explain() + "\n")
+		return nil
+	}
+	return lost.Refusal()
+}
+
+// mayReplaceContainers includes the containers that have no row, because they are stopped or have failed.
+func (a *applier) mayReplaceContainers(r Result) bool {
+	if r.Base == 0 || r.Removing || r.Idle() {
+		return false
+	}
+	if r.Stopped || r.Reruns {
+		return a.force || len(r.Changes) > 0
+	}
+	return slices.ContainsFunc(r.Rows, func(row api.PlanRow) bool { return row.Action == "renew" })
+}
+
+// findLostFiles returns the files of one service that no mount of its new spec covers.
+func (a *applier) findLostFiles(c change, spec appspec.Spec) (lost WrittenFiles, err error) {
+	q := api.WrittenFilesQuery{Service: spec.Name, Mounts: spec.Source.Marks.UnsavedMounts}
+	q.Covered = coveredPaths(c.file, spec)
+
+	found, err := queryWrittenFiles(a.ctx, a.Session, a.client, q)
+	for _, p := range found {
+		p.nameInFile = spec.NameInFile()
+		isReplacedByParent := !isUnsaved(spec, p.Target) &&
+			slices.ContainsFunc(q.Covered, func(dir string) bool { return isWithin(dir, p.Target) })
+		if p.Covered || isReplacedByParent {
+			a.warnOfHiddenFiles(c.imports, spec, p)
+			continue
+		}
+
+		p.project = c.file.binds.Directory
+		lost = append(lost, p)
+	}
+	return lost, err
+}
+
+func isUnsaved(spec appspec.Spec, target string) bool {
+	mounts := spec.Source.Marks.UnsavedMounts.List()
+	return slices.ContainsFunc(mounts, func(m appspec.UnsavedMount) bool { return m.Target == target })
+}
+
+func isWithin(dir, p string) bool { return p == dir || strings.HasPrefix(p, dir+"/") }
+
+// coveredPaths returns the targets at which a spec keeps files, or the user has chosen not to.
+func coveredPaths(file specFile, spec appspec.Spec) []string {
+	paths := slices.Clone(spec.Tmpfs)
+	for _, v := range spec.Volumes {
+		paths = append(paths, v.Target)
+	}
+	for _, m := range spec.Mounts {
+		paths = append(paths, m.Target)
+	}
+	for _, f := range spec.Files {
+		paths = append(paths, f.Target)
+	}
+	for _, b := range spec.Bundles {
+		paths = append(paths, b.Target)
+	}
+	for _, t := range file.binds.SourceTargets {
+		if t.Service == spec.NameInFile() {
+			paths = append(paths, t.Path)
+		}
+	}
+
+	return slices.DeleteFunc(paths, func(target string) bool { return isUnsaved(spec, target) })
+}
+
+// warnOfHiddenFiles warns if a new volume takes the place of files, and does not get the newest of them. The user has
+// not copied them out, or the container has written more since.
+func (a *applier) warnOfHiddenFiles(imports []compose.LocalDirectory, spec appspec.Spec, p writtenPath) {
+	var volume appspec.Volume
+	for _, v := range spec.Volumes {
+		if isWithin(v.Target, p.Newest) && len(v.Target) > len(volume.Target) {
+			volume = v
+		}
+	}
+	if volume.Name == "" || volume.ReadOnly {
+		return
+	}
+
+	if i := slices.IndexFunc(imports, func(d compose.LocalDirectory) bool { return d.Volume == volume.Name }); i >= 0 {
+		info, err := os.Stat(filepath.Join(imports[i].Path, strings.TrimPrefix(p.Newest, volume.Target)))
+		if err == nil && info.Size() == p.NewestSize {
+			return
+		}
+	}
+
+	a.dataWarnings.WriteString(p.explainHidden(volume.Target))
+}

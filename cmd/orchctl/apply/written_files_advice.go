@@ -1,0 +1,162 @@
+package apply
+
+import (
+	"errors"
+	"fmt"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+
+	"orch/agent/api"
+	"orch/cmd/orchctl/cli"
+	"orch/cmd/orchctl/compose"
+)
+
+// Visitors may have chosen the names in these texts, and the user pastes the commands into a shell.
+
+// volumeByNameRE matches the directories that become volumes without x-orch, because of their names.
+var volumeByNameRE = regexp.MustCompile(`^[\w./-]*/(uploads?|media|storage|data|files)$`)
+
+// Refusal returns the error of a command that would lose the files, or nil if there are none.
+func (w WrittenFiles) Refusal() error {
+	if len(w) == 0 {
+		return nil
+	}
+	return errors.New("no service was changed, because " + w.explain())
+}
+
+// explain lists the files, and says how to keep them.
+func (w WrittenFiles) explain() string {
+	var found, commands, mounts, unmountable []string
+	for _, p := range w {
+		found = append(found, p.describe())
+		commands = append(commands, p.copyCommand())
+
+		if !p.canBeVolume() {
+			unmountable = appendNew(unmountable, displayPath(p.Path))
+			continue
+		}
+		mounts = appendNew(mounts, fmt.Sprintf("- %s   # in the volumes of %s", p.mount(), p.nameInFile))
+	}
+
+	var text strings.Builder
+	writeList := func(heading string, lines []string) {
+		if len(lines) > 0 {
+			fmt.Fprintf(&text, "%s\n    %s\n", heading, strings.Join(lines, "\n    "))
+		}
+	}
+	writeList("new containers would lack files that these have written:", found)
+	writeList("To keep them, copy them to the directory of the Compose file:", commands)
+	writeList("Then mount them, and run 'orchctl apply --import-data':", mounts)
+	writeList("No volume can hold these without hiding source code. Make the program write to a mounted directory,\n"+
+		"move the copies there, and apply with --import-data and --discard-files:", unmountable)
+
+	fmt.Fprintf(&text, "To lose them this time, pass --discard-files. If they never matter, append ':ro' to the mount of %s,\n"+
+		"or set 'x-orch: {as: copy}' in its long form", displayPath(w[0].Target))
+	return text.String()
+}
+
+func appendNew(lines []string, line string) []string {
+	if slices.Contains(lines, line) {
+		return lines
+	}
+	return append(lines, line)
+}
+
+func (p writtenPath) isFile() bool { return p.Path == p.Newest }
+
+// canBeVolume is false for a directory with source code too, because a volume would keep its changes from arriving.
+func (p writtenPath) canBeVolume() bool {
+	if p.isFile() {
+		return false
+	}
+	return volumeByNameRE.MatchString(p.Path) || !compose.HasSourceCode(filepath.Join(p.project, p.localPath()))
+}
+
+func (p writtenPath) container() string { return fmt.Sprintf("%s/%d", p.service, p.Number) }
+
+func (p writtenPath) describe() string {
+	if p.Files == 1 {
+		return fmt.Sprintf("%s: %s", p.container(), displayPath(p.Newest))
+	}
+
+	count := cli.Plural(p.Files, "file")
+	if p.Files >= api.MaxWrittenFiles {
+		count = "at least " + count
+	}
+	return fmt.Sprintf("%s: %s in %s, such as %s", p.container(), count, displayPath(p.Path),
+		displayPath(strings.TrimPrefix(p.Newest, p.Path+"/")))
+}
+
+// localPath returns where Compose would have had the files.
+func (p writtenPath) localPath() string { return p.Source + strings.TrimPrefix(p.Path, p.Target) }
+
+// copyCommand copies the content of a directory, because the local one may exist.
+func (p writtenPath) copyCommand() string {
+	from, to := p.container()+":"+p.Path, p.localPath()
+	if !p.isFile() {
+		from += "/."
+	}
+
+	command := fmt.Sprintf("orchctl cp %s %s", shellWord(from), shellWord(to))
+	if parent := to[:max(0, strings.LastIndex(to, "/"))]; len(parent) > len(p.Source) {
+		return fmt.Sprintf("mkdir -p %s && %s", shellWord(parent), command)
+	}
+	return command
+}
+
+// mount returns the entry of a Compose file that makes the directory a volume.
+func (p writtenPath) mount() string {
+	if volumeByNameRE.MatchString(p.localPath()) && volumeByNameRE.MatchString(p.Path) {
+		return p.localPath() + ":" + p.Path
+	}
+	return fmt.Sprintf("{type: bind, source: %s, target: %s, x-orch: {as: volume}}",
+		composeValue(p.localPath()), composeValue(p.Path))
+}
+
+// explainHidden returns the warning for files that a new volume at target does not get.
+func (p writtenPath) explainHidden(target string) string {
+	inContainer := shellWord(p.container() + ":" + p.Path + "/.")
+	dir := shellWord("./" + path.Base(p.Path) + "-previous")
+	return fmt.Sprintf("warning: the new volume at %s starts without %s, which %s has written\n"+
+		"  The container is kept for 7 days. To add its files to the volume, run this after the update:\n"+
+		"    orchctl cp --previous %s %s && orchctl cp %[5]s/. %s\n",
+		displayPath(target), displayPath(p.Newest), p.container(), inContainer, dir, shellWord(p.service+":"+p.Path))
+}
+
+func isUnprintable(r rune) bool { return !unicode.IsPrint(r) }
+
+func displayPath(p string) string {
+	if strings.ContainsFunc(p, isUnprintable) {
+		return strconv.Quote(p)
+	}
+	return p
+}
+
+var plainShellWordRE = regexp.MustCompile(`^(~/)?[\w./:-]+$`)
+
+// shellWord quotes a path. It has a placeholder for one that cannot be pasted.
+func shellWord(word string) string {
+	if plainShellWordRE.MatchString(word) {
+		return word
+	}
+	if strings.ContainsFunc(word, isUnprintable) {
+		return "PATH"
+	}
+	if rest, inHome := strings.CutPrefix(word, "~/"); inHome {
+		return "~/" + shellWord(rest)
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}
+
+// composeValue quotes a path for YAML, and keeps Compose from expanding variables in it.
+func composeValue(p string) string {
+	if plainWordRE.MatchString(p) {
+		return p
+	}
+	return strings.ReplaceAll(strconv.Quote(p), "$", "$$")
+}

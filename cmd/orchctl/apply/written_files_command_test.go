@@ -1,0 +1,219 @@
+package apply_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"orch/agent/api"
+	"orch/agent/api/server"
+	"orch/agent/runner/mounts"
+	"orch/agent/runner/written"
+	"orch/cmd/orchctl/root/clitest"
+	"orch/fsm"
+	"orch/fsm/appspec"
+)
+
+// writingSite runs web/1 on n1, with a copy of ./site at /srv. The directory "container" has what it has written.
+type writingSite struct {
+	*clitest.VolumeCluster
+	t *testing.T
+}
+
+const siteMount = "'./site:/srv'"
+
+func startWritingSite(t *testing.T) *writingSite {
+	s := &writingSite{t: t}
+	s.VolumeCluster = serveWithBundles(t, func(b *server.Backend) {
+		b.WrittenFiles = mounts.WrittenFilesLister{
+			Self: "n1", View: b.State.View, ListLocal: s.list,
+			Client: func(string) (*api.Client, error) { return nil, errors.New("connection refused") },
+		}
+	})
+
+	s.Key = make([]byte, 32)
+	s.write("site/index.php", "container/srv/cache/page")
+	s.writeFile(1, siteMount)
+	clitest.MustRun(t, "apply")
+	s.Start("web", 1, "n1")
+	return s
+}
+
+func (s *writingSite) list(ctx context.Context, q api.WrittenFilesQuery) (api.WrittenFiles, error) {
+	l := written.Listing{Mounts: (q.Mounts + s.newest().Marks.UnsavedMounts).List(), Covered: q.Covered}
+	for _, m := range l.Mounts {
+		if err := l.Walk(ctx, "container", m.Target, m.Target); err != nil {
+			return api.WrittenFiles{}, err
+		}
+	}
+
+	for i := range l.Paths {
+		l.Paths[i].Number = 1
+	}
+	return api.WrittenFiles{Paths: l.Paths}, nil
+}
+
+func (s *writingSite) newest() fsm.Revision {
+	sv, _ := s.View().Service("web")
+	return sv.Newest()
+}
+
+func (s *writingSite) write(names ...string) {
+	for _, name := range names {
+		if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
+			s.t.Fatal(err)
+		}
+		clitest.WriteTestFile(s.t, name, "x")
+	}
+}
+
+func (s *writingSite) writeFile(version int, volumes ...string) {
+	clitest.WriteTestFile(s.t, "compose.yaml", fmt.Sprintf(
+		"name: shop\nservices:\n  db: {image: 'db:%d'}\n  web: {image: 'web:%[1]d', volumes: [%s]}",
+		version, strings.Join(volumes, ", ")))
+}
+
+// wantRefusal returns the error of a command that must change no service.
+func (s *writingSite) wantRefusal(args ...string) error {
+	s.t.Helper()
+	revisions := func() (sum uint64) {
+		for _, sv := range s.View().Services {
+			sum += sv.Newest().Number
+		}
+		return sum
+	}
+
+	before := revisions()
+	_, err := clitest.Run(s.t, args...)
+	clitest.WantError(s.t, err, "no service was changed", "--discard-files")
+	if after := revisions(); after != before {
+		s.t.Errorf("%v has made %d revisions, want none", args, after-before)
+	}
+	return err
+}
+
+func TestWrittenFilesStopWhatReplacesContainers(t *testing.T) {
+	s := startWritingSite(t)
+	clitest.MustRun(t, "env", "set", "A=1", "--service", "web", "--wait=0")
+	clitest.MustRun(t, "env", "set", "B=1", "--service", "db", "--wait=0")
+	s.write("container/srv/media/a.png")
+	clitest.MustRun(t, "apply")
+	clitest.MustRun(t, "env", "set", "A=1", "--service", "web", "--wait=0")
+	clitest.MustRun(t, "restart", "db")
+
+	s.writeFile(2, siteMount)
+	clitest.WantText(t, clitest.MustRun(t, "apply", "--dry-run"), "apply will stop", "/srv/media/a.png")
+
+	commands := []string{
+		"apply --yes", "restart db web", "env set A=2 --all --yes", "env unset A --service web", "env cp db web",
+	}
+	for _, command := range commands {
+		clitest.WantError(t, s.wantRefusal(strings.Fields(command+" --wait=0")...), "web/1: /srv/media/a.png",
+			"orchctl cp web/1:/srv/media/. ./site/media Then", "- ./site/media:/srv/media ", "orchctl apply --import-data")
+	}
+	for _, command := range commands {
+		clitest.MustRun(t, strings.Fields(command+" --wait=0 --discard-files")...)
+	}
+}
+
+func TestRollbacksDoNotWaitForWrittenFiles(t *testing.T) {
+	s := startWritingSite(t)
+	s.writeFile(2, siteMount)
+	clitest.MustRun(t, "apply", "--yes")
+	clitest.MustRun(t, "env", "set", "A=1", "--service", "web", "--wait=0")
+	s.write("container/srv/media/a.png")
+
+	clitest.MustRun(t, "env", "rollback", "--wait=0")
+	clitest.MustRun(t, "rollback", "web", "--to", "1", "--yes")
+	if image := s.newest().Spec.Image; image != "web:1" {
+		t.Errorf("image = %s, want web:1", image)
+	}
+}
+
+func TestMountThatSettlesWrittenFiles(t *testing.T) {
+	for name, mount := range map[string]string{
+		"read-only": "'./site:/srv:ro'",
+		"copy":      "{type: bind, source: ./site, target: /srv, x-orch: {as: copy}}",
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := startWritingSite(t)
+			s.write("container/srv/media/a.png")
+			s.writeFile(1, mount)
+			clitest.MustRun(t, "apply", "--yes")
+			clitest.MustRun(t, "restart", "web")
+		})
+	}
+}
+
+func TestRemovedMountDoesNotSettleWrittenFiles(t *testing.T) {
+	s := startWritingSite(t)
+	s.write("container/srv/media/a.png")
+	s.writeFile(1)
+	s.wantRefusal("apply", "--yes")
+}
+
+func TestVolumeOverWrittenFilesWarnsUnlessTheyWereCopied(t *testing.T) {
+	s := startWritingSite(t)
+	s.write("container/srv/media/a.png", "container/srv/invoices/1.pdf")
+	const media = "'./site/media:/srv/media'"
+	const invoices = "{type: bind, source: ./site/invoices, target: /srv/invoices, x-orch: {as: volume}}"
+
+	s.writeFile(1, siteMount, media)
+	if err := s.wantRefusal("apply", "--yes"); !strings.Contains(err.Error(), invoices) || strings.Contains(err.Error(), "media") {
+		t.Errorf("err = %v, want only the mount of the invoices", err)
+	}
+
+	s.write("site/invoices/1.pdf")
+	s.writeFile(1, siteMount, media, invoices)
+	out := clitest.MustRun(t, "apply", "--yes", "--import-data")
+	clitest.WantText(t, out, "starts without /srv/media/a.png", "orchctl cp --previous web/1:/srv/media/. ")
+	if strings.Contains(out, "1.pdf") {
+		t.Errorf("apply warns of a file that it has imported:\n%s", out)
+	}
+}
+
+func TestAdviceOnWrittenFilesHidesNoCodeAndIsSafeToPaste(t *testing.T) {
+	s := startWritingSite(t)
+	s.write("site/shop/models.py", "container/srv/shop/orders.json", "container/srv/users.json",
+		"container/srv/public/it's $(id)/a", "container/srv/\x1b[2Jterminal/a")
+	s.writeFile(2, siteMount)
+
+	err := s.wantRefusal("apply", "--yes")
+	clitest.WantError(t, err, "--discard-files: /srv/shop /srv/users.json To",
+		"orchctl cp web/1:/srv/users.json ./site/users.json ", "orchctl cp PATH PATH ",
+		`mkdir -p ./site/public && orchctl cp 'web/1:/srv/public/it'\''s $(id)/.' `, `source: "./site/public/it's $$(id)"`)
+	if strings.Contains(err.Error(), "\x1b") {
+		t.Errorf("err = %q, want no control character", err)
+	}
+}
+
+func TestNodeThatDoesNotRespondStopsNoUpdate(t *testing.T) {
+	s := startWritingSite(t)
+	s.Start("web", 2, "n2")
+	s.writeFile(2, siteMount)
+	clitest.WantText(t, clitest.MustRun(t, "apply", "--yes"), "web on n2: connection refused", "cp --previous")
+
+	s.write("container/srv/media/a.png")
+	s.wantRefusal("restart", "web")
+}
+
+func TestFirstApplyAfterAnUpgradeChecksWrittenFiles(t *testing.T) {
+	s := startWritingSite(t)
+	spec := s.newest().Spec
+	s.Commit(fsm.PutService{Spec: spec, Marks: appspec.SpecMarks{Compose: true, SafeDefaults: true}})
+	if stored := s.newest().Marks.UnsavedMounts; stored != "" {
+		t.Fatalf("mounts = %q, want none, as from 1.0.0", stored)
+	}
+
+	s.write("container/srv/media/a.png")
+	s.writeFile(2, siteMount)
+	s.wantRefusal("apply", "--yes")
+
+	s.writeFile(1, siteMount)
+	clitest.MustRun(t, "apply")
+	s.wantRefusal("restart", "web")
+}

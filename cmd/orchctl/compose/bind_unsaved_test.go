@@ -1,0 +1,37 @@
+package compose
+
+import (
+	"testing"
+
+	"orch/fsm"
+	"orch/fsm/appspec"
+)
+
+func TestOnlyMountsThatLoseWritesUnaskedAreChecked(t *testing.T) {
+	files := localFiles{"Dockerfile": copyingDockerfile, "conf/a.conf": "x", "b.conf": "x"}
+	for volumes, want := range map[string]appspec.UnsavedMounts{
+		"'.:/app', './media:/app/media'":                                   ".:/app\n",
+		"'./conf:/etc/a', './b.conf:/etc/b.conf'":                          "./conf:/etc/a\n./b.conf:/etc/b.conf\n",
+		"'.:/app:ro', './conf:/etc/a:ro', './b.conf:/etc/b.conf:ro'":       "",
+		"{type: bind, source: ., target: /app, x-orch: {as: copy}}":        "",
+		"{type: bind, source: ./b.conf, target: /b, x-orch: {as: copy}}":   "",
+		"{type: bind, source: ./conf, target: /etc, x-orch: {as: volume}}": "",
+	} {
+		p, err := readBinds(t, "web: {build: ., volumes: ["+volumes+"]}", files, Cluster{})
+		if err != nil {
+			t.Fatalf("%s: %v", volumes, err)
+		}
+		if got := p.Specs[0].Source.Marks.UnsavedMounts; got != want {
+			t.Errorf("%s: checked mounts = %q, want %q", volumes, got, want)
+		}
+	}
+}
+
+func TestMountsAreNotCheckedUntilTheUpgradeIsFinished(t *testing.T) {
+	p, err := readBinds(t, "web: {build: ., volumes: ['.:/app']}", localFiles{"Dockerfile": copyingDockerfile},
+		Cluster{Level: fsm.SafeDefaultsLevel - 1})
+	if err != nil || p.Specs[0].Source.Marks.UnsavedMounts != "" {
+		t.Fatalf("specs = %+v, %v; want no checked mount", p.Specs, err)
+	}
+	wantNotes(t, p, "upgrade --finish")
+}
