@@ -142,7 +142,8 @@ func TestExecIsRecordedWithoutArguments(t *testing.T) {
 	defer server.Close()
 	c := api.NewClient(server.Listener.Addr().String(), nil)
 	for _, command := range [][]string{{"psql", "hunter2"}, {"psql hunter2"}, {"psql=hunter2", "x"}} {
-		if _, err := c.Exec(t.Context(), api.ExecRequest{Service: "prod-db", Number: 2, Command: command}, api.ExecStreams{Out: io.Discard, Err: io.Discard}); err != nil {
+		request := api.ExecRequest{Service: "prod-db", Number: 2, Command: command, Env: []string{"PASSWORD=hunter2"}}
+		if _, err := c.Exec(t.Context(), request, api.ExecStreams{Out: io.Discard, Err: io.Discard}); err != nil {
 			t.Fatal(err)
 		}
 		if got := spy.take(); strings.Replace(got, "...", "", 1) != "dan [prod] exec prod-db/2 psql: ok" {

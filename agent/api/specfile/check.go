@@ -73,8 +73,8 @@ func (c *documentChecker) checkValue(n *yaml.Node, def reflect.Value, path strin
 		expandDependencyList(n)
 	}
 	if jobCommandKeyRE.MatchString(path) {
-		if want := SplitCommand(n); want != "" {
-			c.rejectValue(n, path, "", want)
+		if err := SplitCommand(n); err != nil {
+			c.rejectValue(n, path, "", err.Error())
 		}
 	}
 

@@ -1,6 +1,7 @@
 package specfile
 
 import (
+	"errors"
 	"regexp"
 
 	"github.com/mattn/go-shellwords"
@@ -9,25 +10,34 @@ import (
 
 var jobCommandKeyRE = regexp.MustCompile(`^jobs\.[^.]+\.command$`)
 
-// SplitCommand rewrites a string as the list of its words, as Compose splits a command. Otherwise it leaves n
-// unchanged, and returns what it expected. That never quotes the command, which may contain a secret.
-func SplitCommand(n *yaml.Node) (want string) {
-	if n == nil || n.Kind != yaml.ScalarNode || n.ShortTag() == "!!null" {
-		return ""
-	}
-
+// SplitWords splits a command as Compose does. An error never quotes the command, which may contain a secret.
+func SplitWords(command string) ([]string, error) {
 	parser := shellwords.NewParser()
-	words, err := parser.Parse(n.Value)
+	words, err := parser.Parse(command)
 	if err != nil {
-		return "has an unclosed quote or an unquoted parenthesis: correct it, or write a list such as [echo, hello]"
+		return nil, errors.New("has an unclosed quote or an unquoted parenthesis: close or quote it")
 	}
 	if parser.Position >= 0 { // the parser has dropped the rest
-		return "has one of ; & | < >, but no shell runs it: write sh -c 'first && second', or quote the character"
+		return nil, errors.New("has one of ; & | < >, but no shell runs it: write sh -c 'first && second', " +
+			"or quote the character")
+	}
+	return words, nil
+}
+
+// SplitCommand rewrites a string as the list of its words. It leaves any other node, or nil, as it is.
+func SplitCommand(n *yaml.Node) error {
+	if n == nil || n.Kind != yaml.ScalarNode || n.ShortTag() == "!!null" {
+		return nil
+	}
+
+	words, err := SplitWords(n.Value)
+	if err != nil {
+		return err
 	}
 
 	*n = yaml.Node{Kind: yaml.SequenceNode, Tag: "!!seq", Line: n.Line}
 	for _, word := range words {
 		n.Content = append(n.Content, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: word, Line: n.Line})
 	}
-	return ""
+	return nil
 }

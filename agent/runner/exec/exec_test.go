@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 
+	"orch/agent/api"
 	"orch/fsm"
 	"orch/fsm/appspec"
 )
@@ -65,6 +66,25 @@ func TestRevisionRunsOnlyOnTheVolumesOfItsRow(t *testing.T) {
 		build, err := buildToRun(v, sv, fsm.Container{Service: "db", Number: 1, Build: 7}, tt.revision)
 		if !errors.Is(err, tt.err) || err == nil && build != 5 {
 			t.Errorf("%s: build %d, %v; want build 5, or %v", name, build, err, tt.err)
+		}
+	}
+}
+
+func TestOnlyComposeServicesKeepTheirEntrypoint(t *testing.T) {
+	compose := fsm.Revision{Marks: appspec.SpecMarks{Compose: true}}
+	for name, tt := range map[string]struct {
+		level    int
+		revision fsm.Revision
+		request  api.ExecRequest
+		want     bool
+	}{
+		"Compose":            {fsm.SafeDefaultsLevel, compose, api.ExecRequest{}, true},
+		"spec":               {fsm.SafeDefaultsLevel, fsm.Revision{}, api.ExecRequest{}, false},
+		"--entrypoint":       {fsm.SafeDefaultsLevel, compose, api.ExecRequest{NoEntrypoint: true}, false},
+		"unfinished upgrade": {fsm.SafeDefaultsLevel - 1, compose, api.ExecRequest{}, false},
+	} {
+		if got := keepsEntrypoint(&fsm.State{Level: tt.level}, tt.revision, tt.request); got != tt.want {
+			t.Errorf("%s: keepsEntrypoint = %t, want %t", name, got, tt.want)
 		}
 	}
 }

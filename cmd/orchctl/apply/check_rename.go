@@ -94,7 +94,7 @@ func (a *applier) checkRenames(file specFile, specs []appspec.Spec) (err error) 
 			warning := secondWriterWarning(o.current[spec.Name], spec, other, directories)
 			isPruned := a.prune && slices.Contains(o.notInFile, other.Name)
 			switch {
-			case warning == "" || isPruned:
+			case warning == "" || isPruned || a.projects.findService(other.Name).OnlyForRun:
 			case a.share:
 				o.warnings[spec.Name] = append(o.warnings[spec.Name], warning)
 			case !sameProgram(spec, other, imageBuilds(file.builds).makes(spec.Image)):

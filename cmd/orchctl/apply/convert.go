@@ -120,6 +120,7 @@ func (a *applier) parseForCluster(in compose.Input) (specFile, error) {
 			ctx, cancel := a.requestContext()
 			defer cancel()
 			cluster, clusterErr = readComposeCluster(ctx, a.client, services, a.clash.adopt)
+			cluster.OnlyForRun = a.projects.onlyForRun(cluster.Running)
 		}
 		return cluster
 	})
@@ -193,7 +194,7 @@ func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]appspec.Sp
 		return specFile{}, err
 	}
 
-	if in.Preview { // it is exposed in another way
+	if in.Preview || in.ForRun { // it is exposed in another way
 		p.Chosen = nil
 	}
 	if !a.reported {

@@ -25,12 +25,16 @@ var (
 	directoryRE = regexp.MustCompile(`\S*/`)
 )
 
-func newComposeReport(p *compose.Project, files []compose.File) composeReport {
+func fileNames(files []compose.File) string {
 	names := make([]string, len(files))
 	for i, f := range files {
 		names[i] = f.Name
 	}
-	r := composeReport{project: p.Name, files: strings.Join(names, " and "), warnings: p.Warnings}
+	return strings.Join(names, " and ")
+}
+
+func newComposeReport(p *compose.Project, files []compose.File) composeReport {
+	r := composeReport{project: p.Name, files: fileNames(files), warnings: p.Warnings}
 	for _, line := range p.Chosen {
 		r.lines = append(r.lines, "  "+line)
 	}

@@ -16,4 +16,5 @@
 //  9. wait.go waits for the rolling updates, and atomic.go rolls back after a failure.
 //
 // A preview, a rehearsal and a take-over replace some of these steps, through the interface in target.go.
+// store_for_run.go uses a few of them for 'orchctl run'.
 package apply

@@ -4,6 +4,3 @@ import "golang.org/x/sys/unix"
 
 // The ioctl requests that read and write the settings of a terminal.
 const GetTermios, SetTermios = unix.TCGETS, unix.TCSETS
-
-// GetUnreadBytes is the ioctl request FIONREAD.
-const GetUnreadBytes = unix.TIOCINQ

@@ -22,6 +22,9 @@ type Cluster struct {
 	// readable.
 	Running map[string]appspec.Spec
 
+	// OnlyForRun names those of Running that 'orchctl run' has stored, and that have no containers.
+	OnlyForRun []string
+
 	// Volumes names the volumes that services use, or have used.
 	Volumes []string
 

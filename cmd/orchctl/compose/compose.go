@@ -101,6 +101,8 @@ type Input struct {
 	ProjectName string
 	// Services are those that the command names, if any. Their profiles are active.
 	Services []string
+	// ForRun converts Services for one-off commands: each has one replica, whatever the file says, and no ports.
+	ForRun bool
 	// Build builds images that could be pulled, too. NoBuild builds none, so sources may be absent.
 	Build, NoBuild bool
 	// DeclinePort80 gives port 80 to no new service that does not ask for it.

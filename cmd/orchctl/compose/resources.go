@@ -158,7 +158,8 @@ func (cr *converter) omitServicesWithoutReplicas() {
 		}
 
 		text := "skipped: it has 0 replicas"
-		if spec, running := cr.runningSpec(name); running {
+		spec, isStored := cr.runningSpec(name)
+		if isStored && !slices.Contains(cr.cluster.OnlyForRun, cr.serviceName(name)) {
 			text += ", but its containers keep running until 'orchctl stop " + spec.Name + "'"
 		}
 		cr.addNote(text, "services", name)

@@ -95,6 +95,13 @@ func (cr *converter) findNamed(model map[string]any) (profiles []string) {
 func (cr *converter) selectServices() {
 	cr.selection.needed = map[string]bool{}
 	for _, name := range cr.selection.named {
+		if cr.input.ForRun {
+			s := cr.project.Services[name]
+			s.SetScale(1)
+			s.Ports = nil
+			cr.project.Services[name] = s
+		}
+
 		cr.addNeeded(name)
 		if s := cr.project.Services[name]; s.GetScale() == 0 {
 			cr.addError("has 0 replicas, so there is nothing to apply", "services", name)

@@ -19,7 +19,8 @@ func (cr *converter) convertTasks(s types.ServiceConfig, d specDraft) {
 
 	jobs := specfile.MappingValue(d.root, "jobs")
 	for i := 1; jobs != nil && jobs.Kind == yaml.MappingNode && i < len(jobs.Content); i += 2 {
-		specfile.SplitCommand(specfile.MappingValue(jobs.Content[i], "command")) // the spec's parser reports a fault
+		command := specfile.MappingValue(jobs.Content[i], "command")
+		_ = specfile.SplitCommand(command) // the parser of the spec reports the error
 		hasTasks = true
 	}
 

@@ -27,6 +27,7 @@ func TestSameAsCompose(t *testing.T) {
 	image := busyboxImage(t)
 	programs := debian13Programs(t)
 	c := newVolumeCluster(t, 3, image)
+	t.Run("commands", func(t *testing.T) { compareCommands(t, c, image, filepath.Join(programs, "docker-compose")) })
 	sources, err := os.ReadDir("testdata/compose")
 	c.must(err)
 	for _, source := range sources {

@@ -28,6 +28,7 @@ func RunContract(t *testing.T, b Fixture) {
 		{"ExecReturnsResult", testExecReturnsResult},
 		{"HungExecIsKilled", testHungExecIsKilled},
 		{"AttachStreamsInput", testAttachStreamsInput},
+		{"AttachWithTerminalAndOverrides", testAttachWithTerminalAndOverrides},
 		{"Usage", testUsage},
 		{"CPUTime", testCPUTime},
 		{"PauseAndResume", testPauseAndResume},

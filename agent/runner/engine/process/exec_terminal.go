@@ -27,7 +27,9 @@ func connectTerminal(cmd *exec.Cmd, s engine.Session) (finish func(), err error)
 	}
 	resize(s.Size)
 
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = terminal, terminal, terminal
+	cmd.Stdin = terminal
+	cmd.Stdout = terminal
+	cmd.Stderr = terminal
 	cmd.SysProcAttr.Setctty = true
 	if s.In != nil {
 		go io.Copy(master, s.In) // exits when the caller closes In

@@ -3,13 +3,14 @@ package container_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
+	"os"
 	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
+	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/root/clitest"
 )
@@ -23,17 +24,44 @@ func TestExecForwardsInputTerminalAndExitCode(t *testing.T) {
 	if out, _ := clitest.Run(t, "run", "acts", "--", "ls"); !strings.HasPrefix(out, `one-off: acts/0 ["ls"`) {
 		t.Errorf("run printed %s, want a one-off container", out)
 	}
+	if _, err := clitest.Run(t, "exec", "acts/x", "ls"); err == nil || !strings.Contains(err.Error(), "acts/2") {
+		t.Errorf("exec acts/x: %v, want an example", err)
+	}
+}
+
+func TestExecGetsATerminalOnlyIfInputAndOutputAreOne(t *testing.T) {
+	var got api.ExecRequest
+	clitest.ServeActs(t).ExecHook = func(r api.ExecRequest, _ api.ExecStreams) int {
+		got = r
+		return 0
+	}
+
 	user := clitest.OpenPseudoTerminal(t)
 	if err := unix.IoctlSetWinsize(int(user.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Row: 43, Col: 132}); err != nil {
 		t.Fatal(err)
 	}
-	fmt.Fprint(user, "whoami\n")
-	if out, err = clitest.Run(t, "exec", "-it", "acts", "--", "sh"); !strings.Contains(out, `acts/0 ["sh" "whoami\n"] true 132x43`) {
-		t.Errorf("exec -it: error = %v, output = %s; want the input and terminal size", err, out)
-	}
-	for args, want := range map[string]string{"exec acts/x -- ls": "acts/2", "exec -t acts -- ls": "-it"} {
-		if _, err := clitest.Run(t, strings.Fields(args)...); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("orchctl %s: %v, want %s", args, err, want)
+
+	terminal := os.Stdin
+	for _, tt := range []struct {
+		args string
+		in   io.Reader
+		out  io.Writer
+		want bool
+	}{
+		{"exec acts sh", terminal, terminal, true},
+		{"run -it acts -- sh", terminal, terminal, true},
+		{"exec -T acts sh", terminal, terminal, false},
+		{"exec -it acts sh", terminal, io.Discard, false},
+		{"exec -it acts sh", strings.NewReader(""), terminal, false},
+	} {
+		root := clitest.Tree(tt.out, io.Discard)
+		root.SetArgs(strings.Fields(tt.args))
+		root.SetIn(tt.in)
+		err := root.ExecuteContext(t.Context())
+
+		hasSize := got.Size == api.ExecSize{Width: 132, Height: 43}
+		if err != nil || !got.Input || got.Terminal != tt.want || hasSize != tt.want {
+			t.Errorf("%s from %T to %T: %+v, %v; want input, and terminal = %t", tt.args, tt.in, tt.out, got, err, tt.want)
 		}
 	}
 }

@@ -117,3 +117,25 @@ func (p Project) allowBeforeFirstApply(err error) error {
 	}
 	return fmt.Errorf("%w, or 'orchctl project create' to add one", err)
 }
+
+// deployed returns the project without the services that are only stored for 'orchctl run'.
+func (p Project) deployed() Project {
+	p.Services = slices.DeleteFunc(slices.Clone(p.Services), func(s api.ProjectService) bool { return s.OnlyForRun })
+	return p
+}
+
+// undeployedService returns the name of the spec that SERVICE[/NUMBER] means in the directory's file, if the project
+// exists and has not deployed it. Otherwise it returns "".
+func (p Project) undeployedService(arg string) string {
+	name, _, _ := strings.Cut(arg, "/")
+	inFile := p.directoryServices[strings.ToLower(name)]
+	if !p.Exists || inFile == "" {
+		return ""
+	}
+
+	deployed := p.deployed()
+	if deployed.ownService(name).Name != "" || deployed.ownService(inFile).Name != "" {
+		return ""
+	}
+	return inFile
+}

@@ -23,6 +23,8 @@ type Invocation struct {
 	AbsentService error
 	// AbsentNames are the names that only Rule.Absent has allowed.
 	AbsentNames []string
+	// Undeployed is set if Rule.Undeployed has allowed the name, which is then that of the file's spec.
+	Undeployed bool
 
 	connectErr error // why the project is unknown; the session then gives no client
 }
@@ -63,7 +65,7 @@ func (a Invocation) StagesOf(cmd *cobra.Command, named []string, verb string) ([
 	if len(named) > 0 || a.connectErr != nil {
 		return [][]string{named}, a.connectErr
 	}
-	stages := a.Project.Stages()
+	stages := a.Project.deployed().Stages()
 	if len(stages) == 0 {
 		return nil, fmt.Errorf("project %s has no services: create them with 'orchctl apply'", a.Project.Name)
 	}

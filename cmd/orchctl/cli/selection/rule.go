@@ -50,6 +50,8 @@ type Rule struct {
 	Removed bool
 	// Absent is set for the commands of variables, which a project can have without their service.
 	Absent AbsentRule
+	// Undeployed is set if a name may be that of a service which only the file of an applied project has.
+	Undeployed bool
 }
 
 // Bind gives its handler and its completion to a command that takes or lists services or volumes, and
@@ -196,6 +198,10 @@ func (a *Invocation) translateNames(cmd *cobra.Command, c *api.Client, rule Rule
 		if absent, absentErr := a.Project.absentService(ctx, c, rule.Absent, arg); absent.Absent || absentErr != nil {
 			t, nameErr = absent, absentErr
 			a.AbsentNames = append(a.AbsentNames, t.Name)
+		}
+		if name := a.Project.undeployedService(arg); rule.Undeployed && name != "" {
+			t, nameErr = a.Project.inside(name), nil
+			a.Undeployed = true
 		}
 		if nameErr != nil && rule.Removed && a.Project.Exists {
 			a.AbsentService = errors.Join(a.AbsentService, nameErr)

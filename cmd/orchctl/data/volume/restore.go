@@ -61,7 +61,7 @@ nothing in the cluster. Each is written as DIRECTORY/NAME, which must not exist.
   orchctl volume restore uploads --from 4f1c09ab --as uploads-tuesday
   orchctl volume restore db --from cp-4711
   orchctl volume restore uploads --path 2026/logo.png --to recovered
-  orchctl volume restore db --stdout | orchctl exec -i db -- psql`,
+  orchctl volume restore db --stdout | orchctl exec db psql`,
 	}
 
 	cmd.Flags().StringVar(&req.From, "from", "",
