@@ -205,7 +205,7 @@ func (r *Runner) wasStoppedForLease(c Container) bool {
 }
 
 // sharesName reports whether an old container has the name of a row's new one, or had it when it was created. That
-// happens when a row is placed again, because its generations then begin anew.
+// happens when a row is placed again, because its generations then begin at 1 again.
 func (r *Runner) sharesName(row fsm.Container, old Container) bool {
 	name := Name(r.cfg.ClusterID(), row)
 	return old.Name == name || r.createdName(old) == name
@@ -290,7 +290,7 @@ func (r *Runner) observeRun(k rowKey, snap passSnapshot) {
 // recordSaver is the runner's state for writing records in the background.
 type recordSaver struct {
 	busy      atomic.Bool
-	notBefore time.Time // owned by whoever has set busy
+	notBefore time.Time // written only while busy is set
 }
 
 // reconcileRecords drops the records of containers that are gone, and writes the others to disk. It syncs new
