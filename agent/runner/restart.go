@@ -109,6 +109,27 @@ func (r *Runner) restartOrKeep(ctx context.Context, row fsm.Container, revision 
 	return Container{}, r.clearFilesOf(ctx, row, old)
 }
 
+// keepFailingOrphans keeps the exited containers that have lost their row while their starts failed, and returns the
+// others. The leader moves such a row if other replicas work, without waiting for failedStartsLimit.
+func (r *Runner) keepFailingOrphans(ctx context.Context, k rowKey, state *rowState,
+	exited []Container) (others []Container, err error) {
+	for _, c := range exited {
+		record, _ := r.records.get(c.ID)
+		if !record.Proven || record.afterRun(r.cfg.BootID).FailedStarts == 0 {
+			others = append(others, c)
+			continue
+		}
+
+		if crashed := r.captureCrashLog(ctx, k, nil, c); crashed != nil {
+			r.recordCrash(ctx, k, state, crashed)
+		}
+		if _, err := r.keep(ctx, c, keepOptions{reason: "its starts failed on this node"}); err != nil {
+			return nil, err
+		}
+	}
+	return others, nil
+}
+
 // damagedError is the failure of a restart that a new container may not share.
 type damagedError struct{ error }
 

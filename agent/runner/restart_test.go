@@ -361,6 +361,21 @@ func TestContainerIsReplacedAfterTwoFailedStartsIfItWasKilled(t *testing.T) {
 	})
 }
 
+func TestContainerThatMovesAfterFailedStartsIsKept(t *testing.T) {
+	withComposeNode(t, composeSetup{}, func(h *composeNode) {
+		h.crash(137, 0)
+		h.engine.crash(h.containerName(1), 1, "")
+		h.advance(soon)
+
+		h.relaunch(1, "n2", 8000)
+		h.advance(time.Minute)
+		h.wantKept(h.first)
+		if logs, _ := h.runner.CrashLogs("acts", 1, 0); len(logs) != 1 || logs[0].How != "exit code 1" {
+			h.t.Errorf("crash logs = %+v, want that of the failed start", logs)
+		}
+	})
+}
+
 func TestStartsThatDoNotFailNeverReplaceAContainer(t *testing.T) {
 	noCheck := func(s *appspec.Spec) { s.Health.Type, s.Private = appspec.HealthNone, true }
 	for name, tc := range map[string]struct {
