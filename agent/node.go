@@ -36,6 +36,7 @@ import (
 	"orch/agent/ops/sampling"
 	"orch/agent/ops/status"
 	"orch/agent/runner"
+	"orch/agent/runner/copying"
 	"orch/agent/runner/engine/docker"
 	"orch/agent/runner/exec"
 	"orch/agent/runner/mounts"
@@ -101,6 +102,7 @@ type Node struct {
 	history   *logs.History
 	audit     *audit.Log
 	exec      *exec.Service
+	copier    *copying.Service
 	probes    *remotecheck.Service
 	faults    *chaos.Injector
 	snapshots *cluster.Snapshots
@@ -208,6 +210,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 	n.previews = routing.NewPreviewReporter(routing.PreviewConfig{Node: cfg.NodeID, View: m.Views.View, Subscribe: m.Views.Subscribe, Propose: m.Proposer.Propose, Logger: n.log})
 	n.exec = &exec.Service{Self: cfg.NodeID, Identity: m.Identity, Views: m.Views, Peers: m.Peers, Engine: eng,
 		Runner: n.runner, Previews: n.previews, Propose: m.Proposer.Propose}
+	n.copier = n.newCopier(eng)
 	n.control = control.New(control.Config{
 		Node: cfg.NodeID, Stable: m.Timings.Stable, Interval: healthCheckInterval, Now: m.Clock.Now, Jitter: rand.Float64,
 		CheckFrom: m.Peers.CheckFrom, GossipKey: m.Keyring.NewGossipKey, Issuer: n.certificates, Logger: cfg.Logger, Registry: cfg.Registry,
@@ -360,6 +363,7 @@ func (n *Node) newAPIServer() *server.Server {
 			Self: n.cfg.NodeID, View: m.Views.Committed, Client: m.Peers.Client, ListLocal: n.runner.WrittenFiles,
 		},
 		Closer:  n.network,
+		Copier:  n.copier,
 		Ports:   portOpener{n},
 		Exports: n.recovery, LogSearch: n.history, Audit: n.audit, Forwarder: &routing.Forwarder{Self: n.cfg.NodeID, Peers: m.Peers, Dial: n.network.Tunnel.Dial},
 	}
@@ -393,4 +397,12 @@ func (n *Node) runDiscovery(ctx context.Context) error {
 		return nil
 	}
 	return n.successor.RunUntilReplaced(ctx, func(servingCtx context.Context) error { return n.network.Discovery.Run(servingCtx, ctx) })
+}
+
+func (n *Node) newCopier(eng containerEngine) *copying.Service {
+	d, _ := eng.(*docker.Engine) // nil for processes
+	return &copying.Service{
+		Self: n.cfg.NodeID, Views: n.member.Views, Peers: n.member.Peers, Runner: n.runner, Previews: n.previews,
+		OneOffs: &n.exec.OneOffs, Docker: d, SpoolDir: n.cfg.VolumeDir,
+	}
 }

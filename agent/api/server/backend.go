@@ -55,6 +55,7 @@ type Backend struct {
 	DNS        DNSProvider
 	LogSearch  LogSearcher
 	Audit      Auditor
+	Copier     Copier
 	Forwarder  PortForwarder
 	Previews   api.PreviewWaker
 	Exports    ClusterRestorer

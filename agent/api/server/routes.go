@@ -32,7 +32,8 @@ func (s *Server) routeTable() []route {
 	table := slices.Concat(
 		auditRoutes, backupExportRoutes, backupOpenRoutes, backupRepositoryRoutes, backupRoutes, backupVerifyRoutes,
 		bundleRoutes, callRoutes, certificateRoutes, chaosRoutes, checkpointRoutes, clusterRecoveryRoutes,
-		clusterRoutes, containerRoutes, deploymentRoutes, diskRoutes, dnsRoutes, envRoutes, eventRoutes, execRoutes,
+		clusterRoutes, containerRoutes, copyRoutes,
+		deploymentRoutes, diskRoutes, dnsRoutes, envRoutes, eventRoutes, execRoutes,
 		healthRoutes, imageCheckRoutes, imagePushRoutes, imageRoutes, jobRoutes, keyRoutes, logRoutes, nodeRoutes,
 		notifyRoutes, portRoutes, previewDataRoutes, previewRoutes, projectIsolationRoutes, projectRoutes,
 		promotionRoutes, proposeRoutes, publicAPIRoutes, rebootRoutes, rehearsalRoutes, requestRoutes,

@@ -61,6 +61,7 @@ var openToScopedUsers = []string{
 	"POST /v1/services/{name}/rollback", "POST /v1/services/{name}/scale", "POST /v1/services/{name}/start",
 	"POST /v1/services/{name}/stop", "GET /v1/stats", "GET /v1/stats/history", "GET /v1/status", "GET /v1/volumes",
 	"POST /v1/volumes/{key}/accept",
+	"GET /v1/services/{name}/files", "PUT /v1/services/{name}/files", "GET /v1/services/{name}/files/containers",
 	"DELETE /v1/volumes/{key}", "POST /v1/volumes/{key}/abandon", "GET /v1/volumes/{key}/backup",
 	"POST /v1/volumes/{key}/backup", "GET /v1/volumes/{key}/backups", "GET /v1/volumes/{key}/dump",
 	"GET /v1/volumes/{key}/export", "GET /v1/volumes/{key}/files", "POST /v1/volumes/{key}/import",

@@ -56,7 +56,7 @@ func (s *Server) sendExport(w http.ResponseWriter, r *http.Request, disk volumeD
 	})
 }
 
-// sendStream streams data of a volume. An error after the first byte goes into a trailer if the client
+// sendStream streams data of a volume or a container. An error after the first byte goes into a trailer if the client
 // reads trailers. Otherwise it aborts the connection, so that no client mistakes the response for
 // complete.
 func (s *Server) sendStream(w http.ResponseWriter, r *http.Request, key, contentType string, write func(io.Writer) error) {
@@ -75,7 +75,7 @@ func (s *Server) sendStream(w http.ResponseWriter, r *http.Request, key, content
 		return
 	}
 
-	s.log.Warn("volume export failed", "volume", key, "reason", err)
+	s.log.Warn("download failed", "subject", key, "reason", err)
 	if r.Header.Get("TE") != "trailers" {
 		panic(http.ErrAbortHandler)
 	}

@@ -31,8 +31,12 @@ func (e *Service) runUnlessFrozen(ctx context.Context, row fsm.Container, comman
 		return control.ExecResult{}, err
 	}
 	result, err := e.runHealthCommand(ctx, name, command)
-	if (result.Code != 0 || result.TimedOut) && e.Runner.FrozenSince(name, began) {
+	hasFailed := result.Code != 0 || result.TimedOut
+	if hasFailed && e.Runner.FrozenSince(name, began) {
 		return control.ExecResult{}, fmt.Errorf("container %s was paused for a copy of its volumes", name)
+	}
+	if d, ok := e.Engine.(*docker.Engine); ok && hasFailed && d.CopiedSince(name, began) {
+		return control.ExecResult{}, fmt.Errorf("container %s was locked for 'orchctl cp'", name)
 	}
 	return result, err
 }

@@ -50,3 +50,6 @@ func (o *OneOffCounter) ForgetRemoved(v *fsm.State) {
 	}
 	maps.DeleteFunc(o.counts, func(name string, _ uint64) bool { return !known[name] })
 }
+
+// Count records the start or the end of another write to the volumes of a spec, which the state does not show either.
+func (o *OneOffCounter) Count(spec appspec.Spec) { o.count(spec) }

@@ -69,7 +69,7 @@ func (a *app) addCommands(root *cobra.Command) {
 		services.Stop(), services.Start(), job.Commands{Session: s}.Job(), containers.Run(), projects.Project(),
 		projects.Down(), sameAs("service rm", services.Delete()))
 	addGroup("Troubleshooting", ui.Commands{Session: s, Connector: &a.connector}.UI(), containers.PS(),
-		containers.Forward(), statistics.Stats(), statistics.Requests(), statistics.Clients(),
+		containers.Copy(), containers.Forward(), statistics.Stats(), statistics.Requests(), statistics.Clients(),
 		services.Events(), projects.Calls(),
 		notify.Commands{Session: s}.Notify())
 	addGroup("Data and images", volume.Commands{Session: s}.Volume(), backup.Commands{Session: s}.Backup(),

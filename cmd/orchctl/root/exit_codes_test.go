@@ -47,6 +47,7 @@ var exitCases = map[string]exitCase{
 	"logs":     {args: "db", unknown: []string{"none", "none --previous", "db --number 9", "db --number 9 --previous"}},
 	"exec":     {args: "db -- true"},
 	"run":      {args: "db -- true"},
+	"cp":       {args: "db:/etc/hosts hosts", unknown: []string{"none:/etc/hosts hosts"}},
 	"forward":  {args: "db 0:5432", unknown: []string{"none 0:5432"}},
 
 	"env ls": {unknown: []string{"--service none", "-p none"}},

@@ -40,6 +40,7 @@ var wrongDirectoryCases = map[string]struct{ refuses, asks, warns []string }{
 	"rollback":    {asks: []string{"db"}},
 	"exec":        {asks: []string{"db -- true"}},
 	"run":         {asks: []string{"db -- true"}},
+	"cp":          {asks: []string{"db:/etc/hosts hosts", ". db:/data"}},
 	"forward":     {asks: []string{"db no-port"}},
 	"job run":     {asks: []string{"db/report"}},
 	"backup open": {asks: []string{"db"}},

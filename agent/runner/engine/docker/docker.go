@@ -23,6 +23,7 @@ type Engine struct {
 	spares spareSet
 
 	addresses addressCache
+	copyLocks copyLocks
 	processes sync.Map // container name to *mainProcess
 
 	execLocks engine.NameLocks // keeps new commands out of a container that is being paused

@@ -96,6 +96,11 @@ func (d *Engine) List(ctx context.Context, labels map[string]string) ([]engine.C
 			continue
 		}
 
+		if c, isLocked := d.copyLocks.lockedContainer(s.ID); isLocked { // Inspect would wait for the copy
+			out = append(out, c)
+			continue
+		}
+
 		c, err := d.Inspect(ctx, s.ID)
 		if errors.Is(err, engine.ErrNotFound) {
 			continue // removed in the meantime
