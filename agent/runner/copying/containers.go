@@ -56,10 +56,6 @@ func containersOfRows(rows []fsm.Container) (list api.CopyContainers) {
 
 // askAllNodes puts the container that was kept last first.
 func (s *Service) askAllNodes(ctx context.Context, v *fsm.State, req api.FilesRequest) (all api.CopyContainers, err error) {
-	if s.Docker == nil && len(v.Nodes) == 1 {
-		return all, s.errNoFiles()
-	}
-
 	var mu sync.Mutex
 	var asking sync.WaitGroup
 	for _, node := range v.Nodes {

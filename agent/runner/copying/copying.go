@@ -138,7 +138,7 @@ func (s *Service) extract(ctx context.Context, req api.FilesRequest, c runner.Co
 
 // wakePreview keeps a preview awake until release is called. A previous container needs no other to run.
 func (s *Service) wakePreview(ctx context.Context, req api.FilesRequest) (release func(), err error) {
-	if req.Previous {
+	if req.Previous || s.Previews == nil {
 		return func() {}, nil
 	}
 	return s.Previews.Wake(ctx, req.Service)

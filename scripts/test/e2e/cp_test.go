@@ -1,13 +1,16 @@
 package e2e
 
 import (
+	"bytes"
 	"crypto/rand"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"orch/agent/lib/filecopy"
 	"orch/agent/runner/engine"
 	"orch/scripts/testkit/testcluster"
 )
@@ -64,7 +67,9 @@ func TestCopyFiles(t *testing.T) {
 	c.checkOwners()
 	c.checkRoundTrips()
 	c.checkRefusals()
+	c.checkCutUpload()
 	c.checkPrevious()
+	c.checkWithoutProcess()
 	c.expectOutput(`to="/uploads/key"`, "audit")
 }
 
@@ -143,6 +148,39 @@ func (c copyTest) checkRefusals() {
 		"web/7 has none":            {"web/7:/tree", c.local("x")},
 	} {
 		c.expectRejected(want, append([]string{"cp", "-p", "copies"}, args...)...)
+	}
+}
+
+// checkCutUpload pipes in an archive that ends after its first entry.
+func (c copyTest) checkCutUpload() {
+	var archive bytes.Buffer
+	c.must(filecopy.Pack(&archive, c.local("key")))
+
+	for _, cut := range []int{1024, 0} {
+		cmd := exec.CommandContext(c.ctx, filepath.Join(binaries.Dir, "orchctl"), "--addr", c.via.Socket,
+			"cp", "-p", "copies", "-", "web:/uploads")
+		cmd.Stdin = bytes.NewReader(archive.Bytes()[:archive.Len()-cut])
+		if out, err := cmd.CombinedOutput(); (err == nil) != (cut == 0) {
+			c.t.Errorf("without the last %d bytes: %v\n%s", cut, err, out)
+		}
+
+		c.cp("1 file", "web:/uploads/key", c.local("after-cut"))
+		c.expectLocal("after-cut", map[int]string{1024: "newer", 0: "new"}[cut])
+	}
+}
+
+// checkWithoutProcess copies to and from a service that is stopped, and one that exits at once.
+func (c copyTest) checkWithoutProcess() {
+	c.ctl("stop", "-p", "copies", "many")
+	c.cp("many/2:/while-stopped", c.local("key"), "many:/while-stopped")
+	c.ctl("start", "-p", "copies", "many")
+	c.cp("1 file", "many/2:/while-stopped", c.local("after-start"))
+	c.expectLocal("after-start", "new")
+
+	c.applyFile("crashing", "name: crashing\nimage: "+c.image+"\nprivate: true\ncommand: [/]\n")
+	c.awaitOutput("died", "events", "-p", "", "crashing")
+	for range 3 {
+		c.expectOutput("1 file", "cp", "-p", "", "crashing:/files", c.local("program"))
 	}
 }
 
