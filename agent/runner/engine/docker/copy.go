@@ -158,7 +158,11 @@ func (d *Engine) WriteFiles(
 		}
 
 		// Docker replaces each file in place, so an extraction that has begun is never interrupted.
-		return files.extract(context.WithoutCancel(ctx), plan)
+		extract := func(into containerFiles) error { return into.extract(context.WithoutCancel(ctx), plan) }
+		if files.isRootReadOnly && files.mounts.at(plan.Dir).isLate { // Docker takes it for a part of the root
+			return files.withMountsOnly(ctx, extract)
+		}
+		return extract(files)
 	})
 	if err != nil {
 		return nil, "", err
