@@ -120,8 +120,8 @@ func imagePinner(eng containerEngine) func(context.Context, string, string, map[
 	return d.PinImage
 }
 
-// containerKeeper returns nil for processes, which have no files of their own.
-func containerKeeper(eng containerEngine) runner.Keeper {
+// keptStore returns nil for processes, which have no files of their own.
+func keptStore(eng containerEngine) runner.KeptStore {
 	d, ok := eng.(*docker.Engine)
 	if !ok {
 		return nil

@@ -193,7 +193,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 		ClusterID: m.Identity.ClusterID, VolumeDir: cfg.VolumeDir,
 		FilesDir: filepath.Join(cfg.DataDir, datadir.FilesDir), CrashLogDir: filepath.Join(cfg.DataDir, datadir.CrashLogDir),
 		CaughtUp: n.prepareRunner, Unseal: m.Keyring.Unseal, Image: n.images.Store.ID, CreateSpare: spareCreator(eng),
-		PinImage: imagePinner(eng), StopAndKeep: keepingStopper(eng), Keeper: containerKeeper(eng),
+		PinImage: imagePinner(eng), StopAndKeep: keepingStopper(eng), KeptStore: keptStore(eng),
 		Restarter: containerRestarter(eng), RecordDir: filepath.Join(cfg.DataDir, datadir.RestartsDir), BootID: disk.BootID("/"),
 		FileFinder: fileFinder(eng), StartsDir: filepath.Join(cfg.DataDir, datadir.StartsDir),
 		Classify: classifyEngineError, PrepareVolumes: n.volumes.Prepare, IsLeaderless: m.Views.LeaderLost, AddrChanged: n.restarts.Record,

@@ -29,8 +29,8 @@ const (
 	keptMarker = ".kept"
 )
 
-// Keeper is an engine that can keep containers.
-type Keeper interface {
+// KeptStore is an engine that can keep containers.
+type KeptStore interface {
 	// StopAndKeep stops a container without removing it.
 	StopAndKeep(ctx context.Context, id string, grace time.Duration) (killed bool, err error)
 	// Keep kills a container and renames it, unless it is kept already.
@@ -75,7 +75,7 @@ func (r *Runner) keep(ctx context.Context, c Container, o keepOptions) (killed b
 
 func (r *Runner) shouldKeep(ctx context.Context, c Container, o keepOptions) (bool, error) {
 	hasFiles := c.State != stateCreated && c.State != stateRemoving && c.State != stateDead
-	if r.cfg.Keeper == nil || !hasFiles || !hasService(r.views.View(), c) {
+	if r.cfg.KeptStore == nil || !hasFiles || !hasService(r.views.View(), c) {
 		return false, nil
 	}
 	if !o.unlessOneIsKept {
@@ -98,7 +98,7 @@ func (r *Runner) stopWithoutRemoving(ctx context.Context, c Container, grace tim
 	ctx, cancel := context.WithTimeout(ctx, grace+killTimeout)
 	defer cancel()
 
-	killed, err = r.cfg.Keeper.StopAndKeep(ctx, c.ID, grace)
+	killed, err = r.cfg.KeptStore.StopAndKeep(ctx, c.ID, grace)
 	r.failingStops.record(ctx, c, err)
 	if err != nil {
 		return false, fmt.Errorf("stop container %s: %w", c.Name, err)
@@ -113,7 +113,7 @@ func (r *Runner) markKept(ctx context.Context, c Container, reason string) error
 	defer cancel()
 
 	name := engine.KeptName(c.Name, time.Now())
-	err := r.cfg.Keeper.Keep(ctx, c.ID, name)
+	err := r.cfg.KeptStore.Keep(ctx, c.ID, name)
 	if errors.Is(err, engine.ErrNotFound) {
 		return nil
 	}

@@ -105,12 +105,12 @@ func (r *Runner) reconcileKept(ctx context.Context, snap passSnapshot, kept []Co
 
 // nextKeptStep returns the most urgent step, or nil. The caller holds r.kept.mu.
 func (r *Runner) nextKeptStep(plan keptPlan) func(context.Context) error {
-	// Somebody has started it with the engine's own client, so it may hold a port or write to a volume.
-	if i := slices.IndexFunc(plan.stay, isAlive); i >= 0 && r.cfg.Keeper != nil {
+	// A user has started it with the engine's own client, so it may hold a port or write to a volume.
+	if i := slices.IndexFunc(plan.stay, isAlive); i >= 0 && r.cfg.KeptStore != nil {
 		c := plan.stay[i]
 		return func(ctx context.Context) error {
 			r.logRemoval(rowKeyOf(c), c, "container killed", "a kept container must not run")
-			return r.cfg.Keeper.Keep(ctx, c.ID, c.Name)
+			return r.cfg.KeptStore.Keep(ctx, c.ID, c.Name)
 		}
 	}
 

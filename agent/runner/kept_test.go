@@ -14,15 +14,15 @@ import (
 	"orch/fsm"
 )
 
-// fakeKeeper lets the fake engine keep containers.
-type fakeKeeper struct{ *fakeEngine }
+// fakeKeptStore lets the fake engine keep containers.
+type fakeKeptStore struct{ *fakeEngine }
 
-func (k fakeKeeper) StopAndKeep(_ context.Context, id string, _ time.Duration) (bool, error) {
+func (k fakeKeptStore) StopAndKeep(_ context.Context, id string, _ time.Duration) (bool, error) {
 	k.locked(func() { k.exit(id, 0, "") })
 	return false, nil
 }
 
-func (k fakeKeeper) Keep(_ context.Context, id, name string) (err error) {
+func (k fakeKeptStore) Keep(_ context.Context, id, name string) (err error) {
 	k.locked(func() {
 		c := k.containers[id]
 		if c == nil {
@@ -44,7 +44,7 @@ func withKeepingNode(t *testing.T, f func(h *testNode)) {
 		h.apply(fsm.SetLevel{Level: fsm.SafeDefaultsLevel, Seen: h.index})
 		h.filesDir = h.t.TempDir()
 		h.edit = func(cfg *runner.Config) {
-			cfg.Keeper = fakeKeeper{h.engine}
+			cfg.KeptStore = fakeKeptStore{h.engine}
 			cfg.Interval = time.Minute // a week has few passes
 		}
 

@@ -20,7 +20,7 @@ import (
 
 // restartingEngine lets the fake engine start containers again. Each run prints one line.
 type restartingEngine struct {
-	fakeKeeper
+	fakeKeptStore
 	lineTimes  map[string][]time.Time // of the runs after the first, by ID
 	restartErr error
 	syncErr    error
@@ -101,13 +101,13 @@ type composeSetup struct {
 func withComposeNode(t *testing.T, setup composeSetup, f func(h *composeNode)) {
 	withTestNode(t, func(tn *testNode) {
 		h := &composeNode{testNode: tn, boot: "first", hostIP: "127.0.0.1"}
-		h.restarter = &restartingEngine{fakeKeeper: fakeKeeper{h.engine}, lineTimes: map[string][]time.Time{},
+		h.restarter = &restartingEngine{fakeKeptStore: fakeKeptStore{h.engine}, lineTimes: map[string][]time.Time{},
 			syncErr: setup.syncErr}
 		h.filesDir, h.crashLogDir = h.t.TempDir(), h.t.TempDir()
 
 		records := h.t.TempDir()
 		h.edit = func(cfg *runner.Config) {
-			cfg.Keeper, cfg.Restarter = h.restarter, h.restarter
+			cfg.KeptStore, cfg.Restarter = h.restarter, h.restarter
 			cfg.RecordDir, cfg.BootID = records, h.boot
 			cfg.HostIP = h.hostIP
 		}

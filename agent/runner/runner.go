@@ -98,9 +98,9 @@ type Config struct {
 	PinImage func(ctx context.Context, name, imageID string, labels map[string]string) error
 	// StopAndKeep stops a container without removing it. If it is nil, StopWorkers does nothing.
 	StopAndKeep func(ctx context.Context, id string, grace time.Duration) (killed bool, err error)
-	// Keeper keeps containers whose files must outlast them. If it is nil, they are removed.
-	Keeper Keeper
-	// Restarter starts the containers of Compose services again, and needs Keeper, RecordDir and BootID. If it is nil,
+	// KeptStore keeps containers whose files must outlast them. If it is nil, they are removed.
+	KeptStore KeptStore
+	// Restarter starts the containers of Compose services again, and needs KeptStore, RecordDir and BootID. If it is nil,
 	// they are replaced like any other.
 	Restarter Restarter
 	RecordDir string // has a file for each container that may start again

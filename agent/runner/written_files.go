@@ -234,7 +234,7 @@ func (r *Runner) killOrKeep(ctx context.Context, c Container) error {
 
 // stopOrKeep is like killOrKeep for r.stop. A container may write until it has exited.
 func (r *Runner) stopOrKeep(ctx context.Context, c Container, grace time.Duration) (killed bool, err error) {
-	if r.cfg.Keeper == nil || len(r.unsavedMountsOf(r.views.View(), c, "")) == 0 {
+	if r.cfg.KeptStore == nil || len(r.unsavedMountsOf(r.views.View(), c, "")) == 0 {
 		return r.stop(ctx, c, grace)
 	}
 

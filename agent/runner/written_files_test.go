@@ -42,7 +42,7 @@ func withWritingNode(t *testing.T, marks appspec.SpecMarks, f func(h *writingNod
 
 		startsDir := h.t.TempDir()
 		h.edit = func(cfg *runner.Config) {
-			cfg.Keeper, cfg.FileFinder = fakeKeeper{h.engine}, h
+			cfg.KeptStore, cfg.FileFinder = fakeKeptStore{h.engine}, h
 			cfg.StartsDir, cfg.Interval = startsDir, time.Minute
 		}
 		h.start()
