@@ -22,6 +22,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"orch/agent/runner/engine"
 	"orch/fsm/appspec"
 )
@@ -208,7 +210,7 @@ func readEntries(r io.Reader, visit func(h *tar.Header, content io.Reader) error
 	}
 }
 
-// extract unpacks an archive to rootName in dir. Its files and directories get that time, unless it is zero.
+// extract unpacks an archive to rootName in dir. Its entries get that time, unless it is zero.
 func extract(r io.Reader, dir string, modified time.Time) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -218,18 +220,18 @@ func extract(r io.Reader, dir string, modified time.Time) error {
 
 	var names []string
 	err = readEntries(r, func(h *tar.Header, content io.Reader) error {
-		if h.Typeflag != tar.TypeSymlink {
-			names = append(names, h.Name)
-		}
+		names = append(names, h.Name)
 		return extractEntry(root, h, content)
 	})
 	if err != nil || modified.IsZero() {
 		return err
 	}
 
-	for _, name := range names { // only now, because each new entry changes the time of its directory
-		if err := root.Chtimes(name, modified, modified); err != nil {
-			return err
+	// Each new entry changes the time of its directory, so the times come last. Root.Chtimes would follow a link.
+	at := unix.NsecToTimeval(modified.UnixNano())
+	for _, name := range names {
+		if err := unix.Lutimes(filepath.Join(dir, name), []unix.Timeval{at, at}); err != nil {
+			return fmt.Errorf("set the time of %s: %w", name, err)
 		}
 	}
 	return nil

@@ -71,7 +71,8 @@ func (cr *converter) recordFileObject(s types.ServiceConfig, m *serviceMounts, f
 
 	o := originOfFile(from.File, at)
 	o.declaresMode = mode != ""
-	declared := engine.Ownership{UID: declaredID("uid", ref.UID), GID: declaredID("gid", ref.GID), Mode: int64(mode.Perm())}
+	declared := engine.Ownership{UID: declaredID("uid", ref.UID), GID: declaredID("gid", ref.GID),
+		Mode: int64(mode.Perm())}
 	o.Ownership = declared.Or(o.Ownership)
 	m.origins[f.Target] = o
 }

@@ -28,6 +28,8 @@ func TestSameAsCompose(t *testing.T) {
 	programs := debian13Programs(t)
 	c := newVolumeCluster(t, 3, image)
 	t.Run("commands", func(t *testing.T) { compareCommands(t, c, image, filepath.Join(programs, "docker-compose")) })
+	t.Run("mount times", func(t *testing.T) { compareMountTimes(t, c, image, filepath.Join(programs, "docker-compose")) })
+
 	sources, err := os.ReadDir("testdata/compose")
 	c.must(err)
 	for _, source := range sources {
@@ -38,7 +40,7 @@ func TestSameAsCompose(t *testing.T) {
 
 			p.restoreFiles()
 			orchctl := []string{filepath.Join(binaries.Dir, "orchctl"), "--addr", c.via.Socket}
-			if out, err := p.run(c.ctx, append(orchctl, "apply", "--yes", "--wait", "0")...); err != nil {
+			if out, err := p.run(c.ctx, append(orchctl, "apply", "--yes", "--import-data", "--wait", "0")...); err != nil {
 				t.Fatal(err, out)
 			}
 			for _, n := range c.Nodes {
@@ -116,6 +118,7 @@ func (p *composeProject) restoreFiles() {
 	if err := errors.Join(os.RemoveAll(p.dir), os.CopyFS(p.dir, os.DirFS(filepath.Join("testdata/compose", p.service)))); err != nil {
 		p.t.Fatal(err)
 	}
+	p.prepareFiles()
 	if p.service != "files" {
 		return
 	}
