@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -34,8 +35,12 @@ func (d *devCluster) url(n int) string {
 // printSummary prints the running containers, the URLs and some commands to try.
 func (d *devCluster) printSummary(ctx context.Context, first int, elapsed time.Duration) error {
 	var rows []api.Row
+	var owners api.Owners
 	err := d.withNode(ctx, first, func(ctx context.Context, c *api.Client) (err error) {
-		rows, err = c.PS(ctx)
+		if rows, err = c.PS(ctx); err != nil {
+			return err
+		}
+		owners, err = c.Owners(ctx)
 		return err
 	})
 	if err != nil {
@@ -61,10 +66,15 @@ func (d *devCluster) printSummary(ctx context.Context, first int, elapsed time.D
 		return err
 	}
 
-	if d.withoutActs {
+	servesRoot := slices.ContainsFunc(rows, func(r api.Row) bool {
+		return r.Service == owners.Root && r.State == api.StateHealthy
+	})
+	if d.withoutActs && !servesRoot {
 		fmt.Fprintf(d.Stdout, "\nThe nodes listen at%s\n", urls)
 	} else {
 		fmt.Fprintf(d.Stdout, "\nThe service is available at%s\n", urls)
+	}
+	if !d.withoutActs {
 		fmt.Fprintln(d.Stdout, "It stores its data in SQLite, which only works on a single machine.")
 	}
 	d.printStorage()
