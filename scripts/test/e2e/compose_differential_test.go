@@ -61,6 +61,7 @@ func TestSameAsCompose(t *testing.T) {
 			}
 		})
 	}
+	compareRestarts(t, c, image, filepath.Join(programs, "docker-compose"))
 }
 
 // debian13Programs returns the directory that has Debian 13's Docker Compose.
