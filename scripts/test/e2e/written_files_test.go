@@ -1,0 +1,89 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"orch/scripts/testkit/testcluster"
+)
+
+// writtenFilesFile has a site whose start generates files, as collectstatic does.
+const writtenFilesFile = `services:
+  web:
+    build: .
+    command: [sh, -c, "mkdir -p assets; date >assets/site.css; exec httpd -f -p 8000"]
+    ports: ["80:8000"]
+    environment: {VERSION: "%d"}
+    stop_grace_period: 1s
+    x-orch: {rollout: {steady: 1ms, healthy_within: 5m}}
+    volumes:
+      - .:/app
+      - ./pages:/srv/html
+      %s
+`
+
+// TestUploadsInMountedSourceCodeAreNotDropped follows the advice of the refusal as it is printed.
+func TestUploadsInMountedSourceCodeAreNotDropped(t *testing.T) {
+	image, project := busyboxImage(t), fmt.Sprintf("site%08x", rand.Uint32())
+	c := newVolumeCluster(t, 2, image)
+	t.Cleanup(func() { testcluster.Docker(context.Background(), "rmi", "-f", project+"-web") })
+
+	dir := filepath.Join(t.TempDir(), project)
+	c.must(os.MkdirAll(filepath.Join(dir, "media"), 0o755))
+	c.must(os.MkdirAll(filepath.Join(dir, "pages"), 0o755))
+	t.Chdir(dir)
+
+	write := func(name, content string) { c.must(os.WriteFile(name, []byte(content), 0o644)) }
+	write("Dockerfile", "FROM "+image+"\nWORKDIR /app\nCOPY . /app\n")
+	write(".dockerignore", "compose.yaml\nmedia\n")
+	write("pages/package.json", "{}")
+	apply := func(version int, mount string, flags ...string) (string, error) {
+		write("compose.yaml", fmt.Sprintf(writtenFilesFile, version, mount))
+		return c.Nodes[0].Ctl(c.ctx, append([]string{"apply", "--yes", "--wait", "5m"}, flags...)...)
+	}
+	mustApply := func(version int, mount string, flags ...string) {
+		t.Helper()
+		if out, err := apply(version, mount, flags...); err != nil || strings.Contains(out, "starts without") {
+			t.Fatalf("apply of version %d: %v\n%s", version, err, out)
+		}
+	}
+	shell := func(script string) string { return c.ctl("exec", "web", "--", "sh", "-c", script) }
+
+	mustApply(1, "")
+	shell("mkdir -p logs tmp __pycache__; for f in logs/a tmp/b __pycache__/c celerybeat-schedule; do echo x >$f; done")
+	mustApply(2, "")
+
+	// A rollback does not wait, and keeps the container with its copy.
+	shell("mkdir /srv/html/uploads; echo first >/srv/html/uploads/a")
+	if out, err := c.Nodes[1].Ctl(c.ctx, "restart", "web"); err == nil || !strings.Contains(out, "/srv/html/uploads/a") {
+		t.Fatalf("restart: %v, want a refusal that names the upload:\n%s", err, out)
+	}
+	c.ctl("rollback", "web", "--yes", "--wait", "5m")
+	saved := filepath.Join(t.TempDir(), "a")
+	c.ctl("cp", "--previous", "web:/srv/html/uploads/a", saved)
+	if content, err := os.ReadFile(saved); string(content) != "first\n" {
+		t.Errorf("the upload of the kept container = %q, %v; want first", content, err)
+	}
+
+	shell("mkdir -p media/2027; echo second >media/2027/photo")
+	refusal, err := apply(3, "")
+	command := regexp.MustCompile(`(?m)^ +orchctl (cp .*)$`).FindStringSubmatch(refusal)
+	mount := regexp.MustCompile(`(?m)^ +(- .*)$`).FindStringSubmatch(refusal)
+	if err == nil || command == nil || mount == nil {
+		t.Fatalf("apply: %v, want a refusal with a command and a mount:\n%s", err, refusal)
+	}
+	t.Log(refusal)
+
+	c.ctl(strings.Fields(command[1])...)
+	mustApply(3, mount[1], "--import-data")
+	mustApply(4, mount[1])
+	if got := strings.TrimSpace(shell("echo $VERSION $(cat media/2027/photo)")); got != "4 second" {
+		t.Errorf("version and upload = %q, want 4 second", got)
+	}
+}
