@@ -139,7 +139,8 @@ func (r *Runner) listWritten(ctx context.Context, v *fsm.State, c Container, lis
 
 // listMounts reads a copy where this node has put it, and source code in the container's layer. The layer has no
 // unchanged file, so the size of the image does not matter.
-func (r *Runner) listMounts(ctx context.Context, c Container, found engine.FileLocations, l *written.Listing) (err error) {
+func (r *Runner) listMounts(ctx context.Context, c Container, found engine.FileLocations, l *written.Listing) error {
+	var err error
 	canReadLayer := isReadableDir(found.Layer)
 	needsEngine := false
 
@@ -195,7 +196,8 @@ func (r *Runner) listThroughEngine(ctx context.Context, c Container, l *written.
 			return err
 		}
 
-		if err := l.Add(written.File{Path: path, Size: info.Size, Modified: info.Modified, Changed: info.Modified}); err != nil {
+		file := written.File{Path: path, Size: info.Size, Modified: info.Modified, Changed: info.Modified}
+		if err := l.Add(file); err != nil {
 			return err
 		}
 	}

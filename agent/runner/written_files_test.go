@@ -66,7 +66,9 @@ func (h *writingNode) LocateFiles(context.Context, string) (found engine.FileLoc
 }
 
 func (h *writingNode) ChangedPaths(_ context.Context, _ string, visit func(string) error) error {
-	return fs.WalkDir(os.DirFS(h.layer), "app", func(name string, _ fs.DirEntry, _ error) error { return visit("/" + name) })
+	return fs.WalkDir(os.DirFS(h.layer), "app", func(name string, _ fs.DirEntry, _ error) error {
+		return visit("/" + name)
+	})
 }
 
 func (h *writingNode) StatPath(_ context.Context, _, path string) (engine.PathInfo, error) {

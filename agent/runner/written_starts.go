@@ -95,7 +95,9 @@ func (r *Runner) observeStarts(ctx context.Context, snap passSnapshot) {
 }
 
 // observeStart handles one row. The caller holds r.startTracker.mu.
-func (r *Runner) observeStart(ctx context.Context, seen *seenStart, sv fsm.Service, row fsm.Container, snap passSnapshot) {
+func (r *Runner) observeStart(
+	ctx context.Context, seen *seenStart, sv fsm.Service, row fsm.Container, snap passSnapshot,
+) {
 	if !sv.IsReady(row) || row.UnpassedCheck() == fsm.CauseCheckPending {
 		hasFailedSince := row.WasHealthy && !row.Status
 		seen.wasStarting = seen.wasStarting || !hasFailedSince

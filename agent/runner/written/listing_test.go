@@ -144,7 +144,8 @@ func writeFiles(t testing.TB, root string, names ...string) {
 	t.Helper()
 	for _, name := range names {
 		file := filepath.Join(root, name)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte("x"), 0o644)); err != nil {
+		err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte("x"), 0o644))
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -56,7 +56,9 @@ func (w WrittenFiles) Only(keep func(service string) bool) WrittenFiles {
 	return slices.DeleteFunc(slices.Clone(w), func(p writtenPath) bool { return !keep(p.service) })
 }
 
-func queryWrittenFiles(ctx context.Context, s *cli.Session, c *api.Client, q api.WrittenFilesQuery) (WrittenFiles, error) {
+func queryWrittenFiles(
+	ctx context.Context, s *cli.Session, c *api.Client, q api.WrittenFilesQuery,
+) (WrittenFiles, error) {
 	requestCtx, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
 

@@ -55,8 +55,8 @@ func (w WrittenFiles) explain() string {
 	writeList("No volume can hold these without hiding source code. Make the program write to a mounted directory,\n"+
 		"move the copies there, and apply with --import-data and --discard-files:", unmountable)
 
-	fmt.Fprintf(&text, "To lose them this time, pass --discard-files. If they never matter, append ':ro' to the mount of %s,\n"+
-		"or set 'x-orch: {as: copy}' in its long form", displayPath(w[0].Target))
+	fmt.Fprintf(&text, "To lose them this time, pass --discard-files. If they never matter, append ':ro'\n"+
+		"to the mount of %s, or set 'x-orch: {as: copy}' in its long form", displayPath(w[0].Target))
 	return text.String()
 }
 

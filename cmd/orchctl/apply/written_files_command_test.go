@@ -113,7 +113,8 @@ func TestWrittenFilesStopWhatReplacesContainers(t *testing.T) {
 	}
 	for _, command := range commands {
 		clitest.WantError(t, s.wantRefusal(strings.Fields(command+" --wait=0")...), "web/1: /srv/media/a.png",
-			"orchctl cp web/1:/srv/media/. ./site/media Then", "- ./site/media:/srv/media ", "orchctl apply --import-data")
+			"orchctl cp web/1:/srv/media/. ./site/media Then", "- ./site/media:/srv/media ",
+			"orchctl apply --import-data")
 	}
 	for _, command := range commands {
 		clitest.MustRun(t, strings.Fields(command+" --wait=0 --discard-files")...)
@@ -163,7 +164,8 @@ func TestVolumeOverWrittenFilesWarnsUnlessTheyWereCopied(t *testing.T) {
 	const invoices = "{type: bind, source: ./site/invoices, target: /srv/invoices, x-orch: {as: volume}}"
 
 	s.writeFile(1, siteMount, media)
-	if err := s.wantRefusal("apply", "--yes"); !strings.Contains(err.Error(), invoices) || strings.Contains(err.Error(), "media") {
+	err := s.wantRefusal("apply", "--yes")
+	if !strings.Contains(err.Error(), invoices) || strings.Contains(err.Error(), "media") {
 		t.Errorf("err = %v, want only the mount of the invoices", err)
 	}
 
@@ -185,7 +187,8 @@ func TestAdviceOnWrittenFilesHidesNoCodeAndIsSafeToPaste(t *testing.T) {
 	err := s.wantRefusal("apply", "--yes")
 	clitest.WantError(t, err, "--discard-files: /srv/shop /srv/users.json To",
 		"orchctl cp web/1:/srv/users.json ./site/users.json ", "orchctl cp PATH PATH ",
-		`mkdir -p ./site/public && orchctl cp 'web/1:/srv/public/it'\''s $(id)/.' `, `source: "./site/public/it's $$(id)"`)
+		`mkdir -p ./site/public && orchctl cp 'web/1:/srv/public/it'\''s $(id)/.' `,
+		`source: "./site/public/it's $$(id)"`)
 	if strings.Contains(err.Error(), "\x1b") {
 		t.Errorf("err = %q, want no control character", err)
 	}

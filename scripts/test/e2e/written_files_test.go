@@ -30,6 +30,7 @@ const writtenFilesFile = `services:
 
 // TestUploadsInMountedSourceCodeAreNotDropped follows the advice of the refusal as it is printed.
 func TestUploadsInMountedSourceCodeAreNotDropped(t *testing.T) {
+	runParallel(t)
 	image, project := busyboxImage(t), fmt.Sprintf("site%08x", rand.Uint32())
 	c := newVolumeCluster(t, 2, image)
 	t.Cleanup(func() { testcluster.Docker(context.Background(), "rmi", "-f", project+"-web") })
@@ -37,15 +38,15 @@ func TestUploadsInMountedSourceCodeAreNotDropped(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), project)
 	c.must(os.MkdirAll(filepath.Join(dir, "media"), 0o755))
 	c.must(os.MkdirAll(filepath.Join(dir, "pages"), 0o755))
-	t.Chdir(dir)
+	applyArgs := []string{"apply", "-f", filepath.Join(dir, "compose.yaml"), "--yes", "--wait", "5m"}
 
-	write := func(name, content string) { c.must(os.WriteFile(name, []byte(content), 0o644)) }
+	write := func(name, content string) { c.must(os.WriteFile(filepath.Join(dir, name), []byte(content), 0o644)) }
 	write("Dockerfile", "FROM "+image+"\nWORKDIR /app\nCOPY . /app\n")
 	write(".dockerignore", "compose.yaml\nmedia\n")
 	write("pages/package.json", "{}")
 	apply := func(version int, mount string, flags ...string) (string, error) {
 		write("compose.yaml", fmt.Sprintf(writtenFilesFile, version, mount))
-		return c.Nodes[0].Ctl(c.ctx, append([]string{"apply", "--yes", "--wait", "5m"}, flags...)...)
+		return c.Nodes[0].Ctl(c.ctx, append(applyArgs, flags...)...)
 	}
 	mustApply := func(version int, mount string, flags ...string) {
 		t.Helper()
@@ -61,7 +62,8 @@ func TestUploadsInMountedSourceCodeAreNotDropped(t *testing.T) {
 
 	// A rollback does not wait, and keeps the container with its copy.
 	shell("mkdir /srv/html/uploads; echo first >/srv/html/uploads/a")
-	if out, err := c.Nodes[1].Ctl(c.ctx, "restart", "web"); err == nil || !strings.Contains(out, "/srv/html/uploads/a") {
+	out, err := c.Nodes[1].Ctl(c.ctx, "restart", "web")
+	if err == nil || !strings.Contains(out, "/srv/html/uploads/a") {
 		t.Fatalf("restart: %v, want a refusal that names the upload:\n%s", err, out)
 	}
 	c.ctl("rollback", "web", "--yes", "--wait", "5m")
@@ -73,14 +75,14 @@ func TestUploadsInMountedSourceCodeAreNotDropped(t *testing.T) {
 
 	shell("mkdir -p media/2027; echo second >media/2027/photo")
 	refusal, err := apply(3, "")
-	command := regexp.MustCompile(`(?m)^ +orchctl (cp .*)$`).FindStringSubmatch(refusal)
+	command := regexp.MustCompile(`(?m)^ +orchctl cp (\S+) (\S+)$`).FindStringSubmatch(refusal)
 	mount := regexp.MustCompile(`(?m)^ +(- .*)$`).FindStringSubmatch(refusal)
 	if err == nil || command == nil || mount == nil {
 		t.Fatalf("apply: %v, want a refusal with a command and a mount:\n%s", err, refusal)
 	}
 	t.Log(refusal)
 
-	c.ctl(strings.Fields(command[1])...)
+	c.ctl("cp", command[1], filepath.Join(dir, command[2]))
 	mustApply(3, mount[1], "--import-data")
 	mustApply(4, mount[1])
 	if got := strings.TrimSpace(shell("echo $VERSION $(cat media/2027/photo)")); got != "4 second" {

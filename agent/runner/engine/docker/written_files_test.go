@@ -13,7 +13,9 @@ import (
 )
 
 func TestWrittenFilesAreInTheLayerAndAmongTheChanges(t *testing.T) {
-	kinds := map[string]testutil.EngineKind{"installed": testutil.InstalledEngine, "containerd": testutil.ContainerdStore}
+	kinds := map[string]testutil.EngineKind{
+		"installed": testutil.InstalledEngine, "containerd": testutil.ContainerdStore,
+	}
 	for name, kind := range kinds {
 		t.Run(name, func(t *testing.T) {
 			d, _ := dockerOfKind(t, kind)
