@@ -89,7 +89,17 @@ func (p *composeProject) observeMountTimes(ctx context.Context, deploy, logs []s
 	var last []string
 	for version, edit := range []string{"", "", "sed -i 's/^./X/' public.ini id_app token.txt writable.ini"} {
 		// A time that comes from the container's start, or from an edit, has to differ from the earlier one.
-		time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second)))
+		second := time.Now().Unix()
+		err := testcluster.Poll(ctx, 50*time.Millisecond, func() error {
+			if time.Now().Unix() == second {
+				return errors.New("the clock has not reached the next second")
+			}
+			return nil
+		})
+		if err != nil {
+			p.t.Fatal(err)
+		}
+
 		p.mustRun(ctx, "sh", "-ec", edit)
 		p.env = append(p.env, fmt.Sprint("VERSION=", version))
 		p.mustRun(ctx, deploy...)
