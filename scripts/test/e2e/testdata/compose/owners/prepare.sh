@@ -3,7 +3,7 @@ directory() { mkdir "$1"; chown "$2" "$1"; chmod "$3" "$1"; }
 file() { echo "$1" >"$1"; chown "$2" "$1"; chmod "$3" "$1"; }
 
 directory empty 1000:1000 750
-directory shared 0:50 2775
+directory shared 1234:50 2775
 directory spool 0:0 1777
 directory data 1000:50 2770
 file data/PG_VERSION 1000:1000 600
