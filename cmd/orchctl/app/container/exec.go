@@ -104,7 +104,13 @@ func parseFlagsUpToCommand(cmd *cobra.Command, validate cobra.PositionalArgs) {
 			return validate(cmd, words)
 		}
 
-		if err := f.Parse(args[1:]); err != nil {
+		rest := args[1:]
+		entrypointIsProgram := f.Changed("entrypoint") && len(rest) > 0 && rest[0] != "--"
+		if entrypointIsProgram {
+			return validate(cmd, words) // as in "run --entrypoint sh web -c ls"
+		}
+
+		if err := f.Parse(rest); err != nil {
 			return err
 		}
 		if help, _ := f.GetBool("help"); help {

@@ -121,6 +121,8 @@ func TestExecTakesComposeFlags(t *testing.T) {
 		"run acts docker run --rm hello":   `["docker" "run" "--rm" "hello" "SQL\n"]`,
 		"exec -w app acts ls":              "expected an absolute path",
 		"exec -e =hunter2 acts ls":         "variable number 1 is invalid",
+		"run --entrypoint sh acts -c ls":   `["sh" "-c" "ls" "SQL\n"]`,
+		"run --entrypoint ls acts -- -l":   `["ls" "-l" "SQL\n"]`,
 		"run --entrypoint= acts":           "no command given",
 		"run --entrypoint=a;b acts":        "no shell runs it",
 	} {
@@ -139,7 +141,7 @@ func TestRunSendsVariablesDirectoryAndEntrypoint(t *testing.T) {
 	}
 	t.Setenv("MINE", "from the shell")
 
-	clitest.MustRun(t, "run", "-e", "A=1,2", "-e", "MINE", "-e", "ORCH_TEST_UNSET", "--entrypoint", "sh -c", "acts",
+	clitest.MustRun(t, "run", "-e", "A=1,2", "-e", "MINE", "-e", "ORCH_TEST_UNSET", "acts", "--entrypoint", "sh -c",
 		"-e", "B=", "-w", "/srv", "echo hi")
 	if want := []string{"A=1,2", "MINE=from the shell", "B="}; !slices.Equal(got.Env, want) || got.WorkingDir != "/srv" {
 		t.Errorf("variables = %q in %q, want %q in /srv", got.Env, got.WorkingDir, want)
