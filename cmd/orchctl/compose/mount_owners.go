@@ -22,6 +22,7 @@ import (
 // fileOrigin is the owner and mode that one of a spec's files has under Compose.
 type fileOrigin struct {
 	engine.Ownership // without the IDs of the user who runs orchctl
+	declaresOwner    bool
 	declaresMode     bool
 	at               []string
 }
@@ -39,7 +40,13 @@ func originOfFile(file string, at []string) fileOrigin {
 	if err != nil {
 		return fileOrigin{Ownership: engine.OwnershipOf("", 0o444), at: at}
 	}
-	return fileOrigin{Ownership: bundles.ForeignOwnership(info), at: at}
+
+	o := bundles.ForeignOwnership(info)
+	groupReadsLikeOthers := o.Mode>>3&0o5 == o.Mode&0o5
+	if o.UID == appspec.NoID && groupReadsLikeOthers { // the mount is read-only, so the group makes no difference
+		o.GID = appspec.NoID
+	}
+	return fileOrigin{Ownership: o, at: at}
 }
 
 // recordFileObject records the origin of a config or secret, whose uid, gid and mode override those of its file.
@@ -70,6 +77,7 @@ func (cr *converter) recordFileObject(s types.ServiceConfig, m *serviceMounts, f
 	}
 
 	o := originOfFile(from.File, at)
+	o.declaresOwner = declaresOwner
 	o.declaresMode = mode != ""
 	declared := engine.Ownership{UID: declaredID("uid", ref.UID), GID: declaredID("gid", ref.GID),
 		Mode: int64(mode.Perm())}
@@ -91,7 +99,7 @@ func (cr *converter) keepFileOwners(s types.ServiceConfig, m *serviceMounts) {
 		}
 
 		// Such a file works as well with the default mode, so it is no reason to replace containers.
-		isOrdinary := o.isOwn() && !engine.IsPrivate(o.Mode)
+		isOrdinary := !o.declaresOwner && !o.declaresMode && !engine.IsPrivate(o.Mode)
 		if isOrdinary && (!cr.hasSafeDefaults() || runsWithDefaultMode(running, f)) {
 			continue
 		}

@@ -56,6 +56,7 @@ func TestFilesKeepTheirOwnersAndModes(t *testing.T) {
 		"of another user":    {mount, "33:34", 0o664, "33:34 0664 false"},
 		"another user's key": {mount, "33:34", 0o400, "33:34 0400 true"},
 		"a group's key":      {mount, ":999", 0o640, "0:999 0640 true"},
+		"of another group":   {mount, ":999", 0o664, "0 0644 false"},
 		"secret":             {"secrets: [a]", "33:34", 0o600, "33:34 0600 true"},
 		"public secret":      {"secrets: [a]", "", 0o644, " 0644 true"},
 		"declared mode":      {"secrets: [{source: a, mode: 0440}]", "", 0o644, " 0440 true"},
@@ -85,15 +86,21 @@ func TestFilesKeepTheirOwnersAndModes(t *testing.T) {
 
 func TestOnlyFilesThatNeedItChangeAfterAnUpgrade(t *testing.T) {
 	for name, c := range map[string]struct {
+		owner   appspec.Owner
 		mode    fs.FileMode
 		size    int64
 		changes bool
 	}{
-		"public":        {0o644, 4, false},
-		"large, public": {0o644, appspec.MaxFiles + 1, false},
-		"private":       {0o600, 4, true},
+		"public":                  {"", 0o644, 4, false},
+		"large, public":           {"", 0o644, appspec.MaxFiles + 1, false},
+		"private":                 {"", 0o600, 4, true},
+		"public, of another user": {"33:34", 0o644, 4, false},
 	} {
-		file := projectWithFile(t, "configs: [a], secrets: [a]", "", c.mode)
+		if c.owner != "" && os.Geteuid() != 0 {
+			continue // chown needs root
+		}
+
+		file := projectWithFile(t, "configs: [a], secrets: [a]", c.owner, c.mode)
 		text := strings.Repeat("x", int(c.size))
 		if err := os.WriteFile(filepath.Join(filepath.Dir(file), "a.txt"), []byte(text), 0); err != nil {
 			t.Fatal(err)
@@ -110,6 +117,15 @@ func TestOnlyFilesThatNeedItChangeAfterAnUpgrade(t *testing.T) {
 		if awaits != c.changes || warns != c.changes {
 			t.Errorf("%s: warnings = %q and then %q, want some only for a change", name, before.Warnings, after.Warnings)
 		}
+	}
+}
+
+func TestDeclaredOwnerTakesEffectAfterAnUpgrade(t *testing.T) {
+	file := projectWithFile(t, "secrets: [{source: a, uid: '9'}]", "", 0o644)
+	before := convertFile(t, file, Cluster{Level: fsm.SafeDefaultsLevel - 1})
+	after := convertFile(t, file, runningCluster(before, appspec.ComposeLevel))
+	if owner := after.Specs[0].Files[0].Owner; owner != "9" {
+		t.Errorf("owner = %q, want 9", owner)
 	}
 }
 
