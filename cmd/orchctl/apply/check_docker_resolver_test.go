@@ -26,7 +26,7 @@ func writeResolverProject(t *testing.T, keys string) {
 }
 
 func TestPlanNamesWhereDockersResolverIsUsed(t *testing.T) {
-	clitest.NewVolumeCluster(t).Key = make([]byte, 32)
+	clitest.NewVolumeCluster(t)
 	for keys, place := range map[string]string{
 		`volumes: ["./nginx.conf:/etc/nginx/nginx.conf:ro"]`:                      "/etc/nginx/nginx.conf:2",
 		`volumes: ["./large.conf:/etc/large.conf:ro"]`:                            "/etc/large.conf:10002",

@@ -202,6 +202,7 @@ func NewVolumeCluster(t *testing.T) *VolumeCluster {
 	t.Setenv("ORCH_ADDR", "./n1.sock")
 	c := &VolumeCluster{FakeLeader: &FakeLeader{Store: fsm.NewStore(), IsLeader: true, LeaderName: "n1"}, T: t,
 		Stores: map[string]volumedir.Store{}}
+	c.Key = make([]byte, 32)
 	c.Commit(fsm.InitCluster{ClusterID: "c1", Level: fsm.NewestLevel})
 	ctx, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup
