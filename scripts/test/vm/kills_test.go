@@ -16,9 +16,10 @@ func (m machine) checkKillsAndPriority() {
 	m.killWorker("echo 1000 >/proc/$pid/oom_score_adj; echo f >/proc/sysrq-trigger", outOfMemory) // as on a full node
 	m.killWorker("echo >/proc/$pid/root/dev/shm/grow", outOfMemory)
 	m.guest.run("dmesg | grep -i 'out of memory'", "Memory cgroup out of memory", "Out of memory")
+	m.killWorker("docker kill $id", "exit code 137$")
 
 	// This comes last, because such a container starts slowly on a busy emulated processor.
-	m.killWorker("orchctl project set batch --low-priority; docker kill $id", "exit code 137$")
+	m.host.run("orchctl project set batch --low-priority; orchctl restart -p batch worker --wait 10m")
 	// The default weight is 100, and the versions of runc convert CPU shares in two ways.
 	m.guest.waitFor(findWorker + "grep -xE '3|12' /sys/fs/cgroup$(cut -d: -f3 /proc/$pid/cgroup)/cpu.weight")
 	m.host.run("orchctl down -p batch --yes; orchctl project rm batch --yes")

@@ -114,7 +114,7 @@ func (f *projectFlags) register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.maxShare, "max-share", "",
 		"Part of the cluster's addresses, ports and state that scoped users may take for the project (default 25%)")
 	cmd.Flags().BoolVar(&f.lowPriority, "low-priority", false,
-		"Make its containers yield CPU and be killed first when memory runs out, from their next start")
+		"Make its new containers yield CPU and be killed first when memory runs out")
 	f.previews.register(cmd)
 }
 
