@@ -111,7 +111,7 @@ func (rp *repairPlanner) restartOn(row fsm.Container, node string, port int, cod
 	case !inBackoff:
 		next := fmt.Sprintf("%s%d, next in %s", fsm.ReasonBackOff, failures, wait.Round(100*time.Millisecond))
 		if sv, ok := rp.v.Service(row.Service); ok && (code == fsm.CauseCannotRun || rp.nodeAtFault(row)) {
-			if pinned := pinnedReason(rp.v, sv.SpecOf(row), row.Node); pinned != "" &&
+			if pinned := pinnedReason(rp.v, sv, row); pinned != "" &&
 				!slices.ContainsFunc(rp.v.RowVolumes(row), func(r fsm.VolumeRecord) bool { return r.Missing }) {
 				next += "; " + pinned
 			}

@@ -188,7 +188,7 @@ func (rp *repairPlanner) planLaunching(row fsm.Container, sv fsm.Service) {
 	} else if rp.now-row.Since < limit {
 		return
 	}
-	if suffix := "; " + pinnedReason(rp.v, sv.SpecOf(row), row.Node); suffix != "; " {
+	if suffix := "; " + pinnedReason(rp.v, sv, row); suffix != "; " {
 		reason = strings.TrimSuffix(reason, suffix) // do not append it twice
 		rp.reportStuck(row, code, rp.v.ShortenReason(reason, len(suffix))+suffix)
 	} else if node, ok := rp.scheduler().pickNode(row.Node, row.Service); ok {

@@ -7,8 +7,8 @@ import (
 	"orch/fsm"
 )
 
-// Nothing copies what a row has written to a VOLUME of its image that no volume stores. So planned changes leave such a
-// row on its node, and only a repair may start it elsewhere.
+// Nothing copies what a row has written to a VOLUME of its image that no volume stores. So such a row starts elsewhere
+// only if its node is lost. The nodes report these data only for a service that has a single container.
 
 // staysWithData reports whether a row must stay on its node in an update, even if another node suits it better.
 func staysWithData(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
@@ -45,5 +45,6 @@ func pinnedImageDataSuffix(v *fsm.State, node string) string {
 	}
 
 	return fmt.Sprintf("; kept in place with data in a VOLUME of the image: %s: mount a volume there to move the "+
-		"data too, or leave it behind with 'orchctl node drain %s --abandon-data'", joinNames(pinned), node)
+		"data too, or a tmpfs for a cache, or leave it behind with 'orchctl node drain %s --abandon-data'",
+		joinNames(pinned), node)
 }

@@ -3,6 +3,7 @@ package control
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"orch/fsm"
 	"orch/fsm/appspec"
@@ -107,6 +108,45 @@ func TestRebootPausesAContainerWithImageData(t *testing.T) {
 	step := previewRows(w.s, "a", w.now)
 	if len(step.Moves) > 0 || len(step.Pauses) != 1 || !strings.Contains(step.Pauses[0], "VOLUME /store stays") {
 		t.Errorf("step = %+v, want db to pause with its data", step)
+	}
+}
+
+func TestContainerWithImageDataStaysWhileItsMachineBoots(t *testing.T) {
+	m := newRebootModel(t, dataSpec("db", "", 1))
+	m.reportImageData()
+	m.bootTime = 5 * time.Minute
+
+	m.begin("a")
+	m.reach(fsm.RebootFinished, "")
+	if row := m.s.Containers[0]; !m.settled() || row.Node != "a" || !row.HasImageData() {
+		t.Errorf("want db/1 to run on a with its data\n%s", m.dump())
+	}
+}
+
+func TestUpdateThatCannotRunLeavesNoImageData(t *testing.T) {
+	good := dataSpec("db", "", 1)
+	w := runWithImageData(t, good, true)
+
+	broken := good
+	broken.Command = []string{"/misspelled"}
+	w.tryApply(fsm.PutService{Spec: broken})
+	brokenBuild := w.s.Services[0].Newest().Build
+
+	failures := 0
+	for range 60 {
+		row := w.s.Containers[0]
+		if row.Build == brokenBuild && row.Observed == fsm.Pending {
+			failures++
+			w.tryApply(fsm.Observe{Node: row.Node, Service: "db", Number: 1, Generation: row.Generation,
+				Phase: fsm.Stopped, Code: fsm.CauseCannotRun, Reason: fsm.ReasonCannotRun + row.Node + ": no such file"})
+		}
+		w.step()
+	}
+
+	w.tryApply(fsm.PutService{Spec: good})
+	w.runUntil("the good version is back", w.settled)
+	if row := w.s.Containers[0]; failures == 0 || row.Node != "a" || !row.HasImageData() {
+		t.Errorf("after %d failed starts, want db/1 on a with its data\n%s", failures, w.dump())
 	}
 }
 

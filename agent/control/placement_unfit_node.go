@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"orch/fsm"
-	"orch/fsm/appspec"
 )
 
 const (
@@ -134,7 +133,7 @@ func (sr *scheduler) pickFitNode(row fsm.Container) (node string, ok bool) {
 // node is not known to be unfit as well.
 func (rp *repairPlanner) alternativeNode(row fsm.Container, code fsm.CauseCode) (node string, fit, ok bool) {
 	sv, _ := rp.v.Service(row.Service)
-	if rp.v.AtLevel() < 4 || hasData(rp.v, sv.SpecOf(row)) {
+	if rp.v.AtLevel() < 4 || pinnedReason(rp.v, sv, row) != "" {
 		return "", false, false
 	}
 	cannotRun := code == fsm.CauseCannotRun
@@ -183,13 +182,13 @@ func (rp *repairPlanner) nodesRunningBuild(b buildKey) map[string]bool {
 }
 
 // pinnedReason returns why a row cannot move to another node, or "".
-func pinnedReason(v *fsm.State, s appspec.Spec, node string) string {
-	if !hasData(v, s) {
+func pinnedReason(v *fsm.State, sv fsm.Service, row fsm.Container) string {
+	if !hasData(v, sv.SpecOf(row)) && !row.HasImageData() {
 		return ""
 	}
 	// planLaunching strips this text from stored reasons, also from those that an older leader
 	// wrote, so it must not change.
-	return fmt.Sprintf("it stays on %s, which has its data", node)
+	return fmt.Sprintf("it stays on %s, which has its data", row.Node)
 }
 
 // movableRows returns the rows of a node that can be recreated elsewhere if the node is lost.
