@@ -56,11 +56,19 @@ func TestRowReportsWhetherItHasDataInAnImageVolume(t *testing.T) {
 		h.place(1, "n1", 8000)
 		h.startWith(e)
 
-		for _, written := range []bool{false, true, false} {
-			e.written.Store(written)
+		for _, step := range []struct {
+			maxReplicas   int
+			written, want bool
+		}{{10, true, false}, {1, false, false}, {1, true, true}, {1, false, false}, {1, true, true}, {3, true, false}} {
+			sv, _ := h.store.View().Service("acts")
+			sv.Spec.Volumes = nil // they would limit the replicas
+			sv.Spec.Scale.Max = step.maxReplicas
+			h.apply(fsm.PutService{Spec: sv.Spec})
+			e.written.Store(step.written)
+
 			h.advance(time.Minute)
-			if row := h.row(1); row.HasImageData() != written {
-				t.Errorf("image data = %q, want some = %t", row.ImageData, written)
+			if row := h.row(1); row.HasImageData() != step.want {
+				t.Errorf("step %+v: image data = %q", step, row.ImageData)
 			}
 		}
 	})

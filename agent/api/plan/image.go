@@ -18,6 +18,12 @@ func ImageVolumeWarnings(spec appspec.Spec, paths []string) (warnings []string) 
 	for _, v := range spec.Volumes {
 		names = append(names, v.Name)
 	}
+
+	effect := "a replica starts without it on another node, as after a drain or rebalancing"
+	if spec.WithDefaults().Scale.Max == 1 {
+		effect = "once the container has written there, it is updated stop-first, and holds up drains"
+	}
+
 	for _, target := range paths {
 		if StoresPath(spec, target) {
 			continue
@@ -25,9 +31,8 @@ func ImageVolumeWarnings(spec appspec.Spec, paths []string) (warnings []string) 
 		name := unusedVolumeName(spec.Name, names)
 		names = append(names, name)
 		warnings = append(warnings, fmt.Sprintf("the image's VOLUME %s is not in a volume, so each container has its own "+
-			"data there, which has no backup and cannot move; a container that writes there is updated stop-first, and "+
-			"holds up drains: for data that can move, add 'volumes: [{name: %s, target: %[1]s}]' (Compose: '%[2]s:%[1]s')",
-			target, name))
+			"data there, which has no backup and cannot move; %[3]s: for data that can move, "+
+			"add 'volumes: [{name: %[2]s, target: %[1]s}]' (Compose: '%[2]s:%[1]s')", target, name, effect))
 	}
 	return warnings
 }
