@@ -64,16 +64,17 @@ func (l *Listing) locate(p string) (mount appspec.UnsavedMount, name string) {
 // MayList reports whether a file at that path could be listed. It is for callers that do not use Walk.
 func (l *Listing) MayList(p string) bool {
 	mount, name := l.locate(p)
-	if mount.Target == "" || isDisposableFile(name) {
+	if mount.Target == "" {
 		return false
 	}
 
-	for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
-		if isDisposableDir(dir) {
+	// The outermost directory comes first, so that each file in node_modules takes one check.
+	for i, c := range name {
+		if c == '/' && isDisposableDir(name[:i]) {
 			return false
 		}
 	}
-	return true
+	return !isDisposableFile(name)
 }
 
 // Add lists a file, unless it is disposable or a start has written it. Its only error is ErrEnough.

@@ -48,10 +48,10 @@ func TestWhatApplicationsWriteWhileTheyRunIsNotListed(t *testing.T) {
 	for application, names := range map[string]string{
 		"Django": `shop/__pycache__/views.cpython-312.pyc shop/old.pyc celerybeat-schedule celerybeat-schedule.db
 			celerybeat-schedule-wal celerybeat.pid debug.log debug.log.3 debug.log.2027-01-08 logs/django.txt
-			staticfiles/app.css staticfiles/media/logo.png static/admin/js/core.js static/CACHE/css/a.css
+			staticfiles/app.css staticfiles/a/media/logo.png static/admin/js/core.js static/CACHE/css/a.css
 			media/cache/ab/thumb.jpg django_cache/0a1b.djcache .ruff_cache/x gunicorn.sock nohup.out .python_history`,
 		"Rails": `log/production.log tmp/pids/server.pid tmp/cache/bootsnap/compile-cache-iseq/00/1 db/schema.rb
-			public/assets/application-0123456789abcdef.css.gz public/assets/.sprockets-manifest-01.json Gemfile.lock
+			public/assets/application-0123abcd.css.gz public/assets/.sprockets-manifest-01.json Gemfile.lock
 			public/packs/js/app.js app/assets/builds/tailwind.css .byebug_history vendor/bundle/x.rb`,
 		"Laravel": `storage/logs/laravel-2027-01-08.log storage/framework/sessions/aB3 storage/framework/views/1f.php
 			storage/framework/cache/data/00/1 storage/framework/down bootstrap/cache/config.php storage/debugbar/a.json

@@ -11,7 +11,7 @@ import (
 
 var (
 	// temporaryDirRE matches the directories that hold no data, wherever they are.
-	temporaryDirRE = regexp.MustCompile(`(?i)^(.*[-_.])?(caches?|te?mp)$|^(__pycache__|node_modules)$`)
+	temporaryDirRE = regexp.MustCompile(`(?i)^((.*[-_.])?caches?|(.+[-_.])?te?mp|__pycache__|node_modules|purifier)$`)
 	// disposableDirRE matches dependencies, logs and the working directories of frameworks and tools.
 	disposableDirRE = regexp.MustCompile(`(?i)^(` +
 		`vendor|bower_components|\.?venv|site-packages|.*\.egg-info|_build|deps|` +
@@ -19,27 +19,31 @@ var (
 		`\.(git|.*cache|next|nuxt|output|svelte-kit|astro|angular|turbo|vite|swc|nyc_output|gunicorn)|` +
 		`\.(npm|yarn|pnpm-store|pm2|bun|deno|bundle|gem|composer|gradle|m2|cargo|ipython))$`)
 	// disposablePathRE matches such directories that only their parent identifies.
-	disposablePathRE = regexp.MustCompile(`(^|/)(storage/framework|static/(admin|rest_framework)|` +
-		`\.config/(psysh|configstore|matplotlib|nextjs-nodejs))$`)
-	// outputDirRE matches the directories that a build fills. Programs also put their uploads there.
+	disposablePathRE = regexp.MustCompile(`(^|/)(storage/(framework|pail)|var/share/\w+/pools|` +
+		`static/(admin|rest_framework)|\.config/(psysh|configstore|matplotlib|nextjs-nodejs))$`)
+	// outputDirRE matches the directories that a build fills. Programs also put uploads and databases there.
 	outputDirRE = regexp.MustCompile(`(?i)^(dist|builds?|target|obj|packs|vite(-dev|-ssr)?|webpack_bundles|` +
-		`static[-_]?(files|root)|collected[-_]?static)$`)
+		`static[-_]?(files|root)|collected[-_]?static|[._]te?mp)$`)
+	// compiledCodeRE matches what a build makes of a module that is named like a directory for uploads.
+	compiledCodeRE = regexp.MustCompile(`\.([cm]?js|css|d\.ts)(\.(map|gz|br))?$`)
 
 	disposableFileRE = regexp.MustCompile(`(?i)` +
 		`\.(log|out|err)([-_.][\d_.T-]*(gz|bz2|xz|zst|zip)?)?$|[-_.]log(\.txt)?$|^logs?\.txt$|` +
-		`\.(py[co]|pid|sock|lock|te?mp|sw[op]|tsbuildinfo|css\.map|js\.map)$|(~|-shm|_history|\.cache)$|` +
+		`\.(py[co]|pid|sock|lock|te?mp|sw[op]|tsbuildinfo|css\.map|js\.map|d\.ts)$|(~|-shm|_history|\.cache)$|` +
 		`^(celerybeat-schedule|celerybeat\.|\.coverage|\.sprockets-manifest-)|^core(\.\d+)?$|` +
 		`^\.(\w+cache|viminfo|lesshst|wget-hsts|.*-audit\.json)$|` +
-		`^(\w*schema\.rb|structure\.sql|package-lock\.json|pnpm-lock\.yaml|next-env\.d\.ts|` +
-		`(mix-manifest|webpack-stats)\.json)$`)
-	// compiledAssetRE matches what Rails compiles, whose names have a digest.
-	compiledAssetRE = regexp.MustCompile(`(^|/)public/assets/(.*-[0-9a-f]{8,}\.[^/]+|\.manifest\.json)$`)
-	databaseFileRE  = regexp.MustCompile(`(?i)\.(db3?|s3db|sqlite\d?|duckdb|bolt)(-wal)?$`)
+		`^(\w*schema\.rb|structure\.sql|package-lock\.json|pnpm-lock\.yaml|(mix-manifest|webpack-stats)\.json)$`)
+	// generatedPathRE matches what Rails and Symfony generate. The length tells a digest from the time of an upload.
+	generatedPathRE = regexp.MustCompile(`(^|/)(config/reference\.php|` +
+		`public/assets/(.*-([0-9a-f]{8}|[0-9a-f]{32,})\.[^/]+|\.manifest\.json))$`)
+	databaseFileRE = regexp.MustCompile(`(?i)\.(db3?|s3db|sqlite\d?|duckdb|bolt)(-wal)?$`)
 
 	uploadDirRE = regexp.MustCompile(`(?i)^(.*[-_])?(uploads?|uploaded|attachments)([-_].*)?$`)
-	mediaDirRE  = regexp.MustCompile(`(?i)^media([-_]?(files|root))?$`)
-	assetDirRE  = regexp.MustCompile(`(?i)^(static|assets)$`)
-	dataDirRE   = regexp.MustCompile(`(?i)^(storage|data|files)$`)
+	// uploadPathRE matches such directories that only their parent identifies.
+	uploadPathRE = regexp.MustCompile(`^(storage/app|public/system|static[-_]?(files|root)/media)$`)
+	mediaDirRE   = regexp.MustCompile(`(?i)^media([-_]?(files|root))?$`)
+	assetDirRE   = regexp.MustCompile(`(?i)^(static|assets)$`)
+	dataDirRE    = regexp.MustCompile(`(?i)^(storage|data|files)$`)
 	// codeDirRE matches the directories that are likely to hold source code too.
 	codeDirRE = regexp.MustCompile(`(?i)^(src|app|lib|bin|conf|config|public|static|assets|www|html|server|db|` +
 		`database|routes|views|templates|migrations|dist|build)$`)
@@ -52,6 +56,9 @@ func uploadDepth(dirs []string) int {
 	isBuilt := false
 	for i, dir := range dirs {
 		if uploadDirRE.MatchString(dir) || (!isBuilt && mediaDirRE.MatchString(dir)) {
+			return i
+		}
+		if i > 0 && uploadPathRE.MatchString(dirs[i-1]+"/"+dir) {
 			return i
 		}
 		isBuilt = isBuilt || outputDirRE.MatchString(dir) || assetDirRE.MatchString(dir)
@@ -78,12 +85,13 @@ func isDisposableDir(name string) bool {
 
 // isDisposableFile reports whether a file is not worth keeping, although isDisposableDir has passed its parents.
 func isDisposableFile(name string) bool {
-	if isUpload(name) {
-		return false
+	dirs := parentsOf(name)
+	if depth := uploadDepth(dirs); depth >= 0 {
+		return slices.ContainsFunc(dirs[:depth], outputDirRE.MatchString) && compiledCodeRE.MatchString(name)
 	}
 
-	isOutput := slices.ContainsFunc(parentsOf(name), outputDirRE.MatchString) && !isDatabase(name)
-	return isOutput || disposableFileRE.MatchString(path.Base(name)) || compiledAssetRE.MatchString(name)
+	isOutput := slices.ContainsFunc(dirs, outputDirRE.MatchString) && !isDatabase(name)
+	return isOutput || disposableFileRE.MatchString(path.Base(name)) || generatedPathRE.MatchString(name)
 }
 
 func isDatabase(name string) bool { return databaseFileRE.MatchString(name) }
