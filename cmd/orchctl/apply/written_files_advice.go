@@ -18,8 +18,15 @@ import (
 
 // Visitors may have chosen the names in these texts, and the user pastes the commands into a shell.
 
-// volumeByNameRE matches the directories that become volumes without x-orch, because of their names.
-var volumeByNameRE = regexp.MustCompile(`^[\w./-]*/(uploads?|media|storage|data|files)$`)
+var (
+	// volumeByNameRE matches the directories that become volumes without x-orch, because of their names.
+	volumeByNameRE = regexp.MustCompile(`^[\w./-]*/(uploads?|media|storage|data|files)$`)
+	// uploadDirRE matches the directories in which a source file is more likely an upload than part of the program.
+	uploadDirRE = regexp.MustCompile(`/(uploads?|media)$`)
+)
+
+// walSuffix ends the name of a SQLite database's write-ahead log.
+const walSuffix = "-wal"
 
 // Refusal returns the error of a command that would lose the files, or nil if there are none.
 func (w WrittenFiles) Refusal() error {
@@ -34,7 +41,10 @@ func (w WrittenFiles) explain() string {
 	var found, commands, mounts, unmountable []string
 	for _, p := range w {
 		found = append(found, p.describe())
-		commands = append(commands, p.copyCommand())
+		if database, isLog := p.databaseOfLog(); isLog {
+			commands = appendNew(commands, database.copyCommand())
+		}
+		commands = appendNew(commands, p.copyCommand())
 
 		if !p.canBeVolume() {
 			unmountable = appendNew(unmountable, displayPath(p.Path))
@@ -69,12 +79,21 @@ func appendNew(lines []string, line string) []string {
 
 func (p writtenPath) isFile() bool { return p.Path == p.Newest }
 
+// databaseOfLog returns the database of a write-ahead log, which is useless alone. The database is not listed itself
+// if only the first start has changed it.
+func (p writtenPath) databaseOfLog() (database writtenPath, isLog bool) {
+	name, hasSuffix := strings.CutSuffix(p.Path, walSuffix)
+	database = p
+	database.Path, database.Newest = name, name
+	return database, hasSuffix && p.isFile() && p.Path != p.Target
+}
+
 // canBeVolume is false for a directory with source code too, because a volume would keep its changes from arriving.
 func (p writtenPath) canBeVolume() bool {
 	if p.isFile() {
 		return false
 	}
-	return volumeByNameRE.MatchString(p.Path) || !compose.HasSourceCode(filepath.Join(p.project, p.localPath()))
+	return uploadDirRE.MatchString(p.Path) || !compose.HasSourceCode(filepath.Join(p.project, p.localPath()))
 }
 
 func (p writtenPath) container() string { return fmt.Sprintf("%s/%d", p.service, p.Number) }
@@ -120,12 +139,18 @@ func (p writtenPath) mount() string {
 
 // explainHidden returns the warning for files that a new volume at target does not get.
 func (p writtenPath) explainHidden(target string) string {
-	inContainer := shellWord(p.container() + ":" + p.Path + "/.")
-	dir := shellWord("./" + path.Base(p.Path) + "-previous")
+	content := "/."
+	if p.isFile() {
+		content = ""
+	}
+
+	inContainer := shellWord(p.container() + ":" + p.Path + content)
+	local := shellWord("./" + path.Base(p.Path) + "-previous")
 	return fmt.Sprintf("warning: the new volume at %s starts without %s, which %s has written\n"+
 		"  The container is kept for 7 days. To add its files to the volume, run this after the update:\n"+
-		"    orchctl cp --previous %s %s && orchctl cp %[5]s/. %s\n",
-		displayPath(target), displayPath(p.Newest), p.container(), inContainer, dir, shellWord(p.service+":"+p.Path))
+		"    orchctl cp --previous %s %s && orchctl cp %[5]s%s %s\n",
+		displayPath(target), displayPath(p.Newest), p.container(),
+		inContainer, local, content, shellWord(p.service+":"+p.Path))
 }
 
 func isUnprintable(r rune) bool { return !unicode.IsPrint(r) }

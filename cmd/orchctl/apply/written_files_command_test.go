@@ -194,6 +194,36 @@ func TestAdviceOnWrittenFilesHidesNoCodeAndIsSafeToPaste(t *testing.T) {
 	}
 }
 
+func TestAdviceMakesNoVolumeOfADataDirectoryWithCode(t *testing.T) {
+	s := startWritingSite(t)
+	s.write("site/data/store.js", "container/srv/data/orders.json", "site/uploads/a.js", "container/srv/uploads/a.js")
+	s.writeFile(2, siteMount)
+
+	clitest.WantError(t, s.wantRefusal("apply", "--yes"), "--discard-files: /srv/data To",
+		"- ./site/uploads:/srv/uploads ")
+}
+
+func TestAdviceCopiesADatabaseWithItsLog(t *testing.T) {
+	s := startWritingSite(t)
+	s.write("container/srv/db.sqlite3-wal")
+
+	clitest.WantError(t, s.wantRefusal("restart", "web"), "orchctl cp web/1:/srv/db.sqlite3 ./site/db.sqlite3 ",
+		"orchctl cp web/1:/srv/db.sqlite3-wal ./site/db.sqlite3-wal ")
+}
+
+func TestVolumeOverTheCopyOfASingleFileSaysHowToAddIt(t *testing.T) {
+	s := startWritingSite(t)
+	s.write("users.json")
+	s.writeFile(1, siteMount, "'./users.json:/data/users.json'")
+	clitest.MustRun(t, "apply", "--yes")
+
+	s.write("container/data/users.json")
+	s.writeFile(1, siteMount, "'./data:/data'")
+	clitest.WantText(t, clitest.MustRun(t, "apply", "--yes"),
+		"orchctl cp --previous web/1:/data/users.json ./users.json-previous && "+
+			"orchctl cp ./users.json-previous web:/data/users.json")
+}
+
 func TestNodeThatDoesNotRespondStopsNoUpdate(t *testing.T) {
 	s := startWritingSite(t)
 	s.Start("web", 2, "n2")
