@@ -65,6 +65,9 @@ func isReadable(stdin io.Reader) bool {
 	if err == nil && flags&unix.O_ACCMODE == unix.O_WRONLY {
 		return false
 	}
+	if !cli.IsTerminal(f) { // on macOS, a pipe reports a process group too
+		return true
+	}
 
 	foreground, err := unix.IoctlGetInt(int(f.Fd()), unix.TIOCGPGRP)
 	return err != nil || foreground == syscall.Getpgrp()
