@@ -175,15 +175,24 @@ func (s *State) nextRevision(sv Service, row Container) Revision {
 // although it keeps the containers: it does if the command has changed, or has failed.
 func (s *State) withBeforeFrom(sv Service, r Revision) Revision {
 	last := sv.Newest()
+	old, next := beforeWithEntrypoint(last.Spec), beforeWithEntrypoint(r.Spec)
 	switch {
 	case s.AtLevel() < TaskLevel || r.Build != last.Build:
-	case !slices.Equal(last.Spec.Before, r.Spec.Before), !maps.Equal(last.Spec.SecretsOf(last.Spec.Before), r.Spec.SecretsOf(r.Spec.Before)),
+	case !slices.Equal(old, next), !maps.Equal(last.Spec.SecretsOf(old), r.Spec.SecretsOf(next)),
 		sv.NeedsBeforeTask() && sv.Task.Build == last.TaskID() && sv.Task.Failed():
 		r.BeforeFrom = r.Number
 	default:
 		r.BeforeFrom = last.BeforeFrom
 	}
 	return r
+}
+
+// beforeWithEntrypoint returns all words that decide what the before command runs, or nil if there is no command.
+func beforeWithEntrypoint(spec appspec.Spec) []string {
+	if len(spec.Before) == 0 {
+		return nil
+	}
+	return slices.Concat(spec.EntrypointOfTasks(), spec.Before)
 }
 
 // FinishedContainer is a container that has exited and is not restarted. It has no row, so it holds

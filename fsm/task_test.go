@@ -96,6 +96,27 @@ func TestChangedBeforeRunsFromTaskLevelOn(t *testing.T) {
 	}
 }
 
+// An entrypoint that ignores its arguments starts the server, so that the command never ends.
+func TestChangedEntrypointSupersedesARunningBefore(t *testing.T) {
+	s, spec := servingShop(t, SafeDefaultsLevel)
+	spec.TaskEntrypoint = []string{""}
+	s = mustApply(t, s, PutService{Spec: spec})
+	if shopOf(s).NeedsBeforeTask() {
+		t.Error("the command runs again, although it had no entrypoint before either")
+	}
+
+	spec.Image, spec.TaskEntrypoint = "shop:2", []string{appspec.InheritEntrypoint}
+	s = mustApply(t, s, PutService{Spec: spec})
+	hanging := shopOf(s).Newest().TaskID()
+	s = mustApply(t, s, BeginTask{Service: "shop", Build: hanging, Node: "n1"})
+
+	spec.TaskEntrypoint = []string{""}
+	s = mustApply(t, s, PutService{Spec: spec})
+	if sv := shopOf(s); s.TaskWanted(sv) || !sv.NeedsBeforeTask() || sv.Newest().TaskID() == hanging {
+		t.Errorf("task = %+v of revision %+v, want it superseded by another run", sv.Task, sv.Newest())
+	}
+}
+
 func TestNextBeforeWaitsForTheSupersededOne(t *testing.T) {
 	s, spec := servingShop(t, TaskLevel)
 	for _, n := range s.Nodes {
