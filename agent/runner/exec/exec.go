@@ -56,8 +56,11 @@ func (e *Service) Exec(ctx context.Context, req api.ExecRequest, streams api.Exe
 
 	v := e.Views.Committed()
 	sv, _ := v.Service(req.Service)
-	row, err := execTarget(v, req)
+	if err := checkNoSecondWriter(v, sv, req); err != nil {
+		return 0, err
+	}
 
+	row, err := execTarget(v, req)
 	isIdle := sv.Stopped || len(v.Rows(sv.Name)) == 0
 	if req.Own && isIdle && errors.Is(err, fsm.ErrNoSuchRow) {
 		row, err = stoppedRow(v, sv, req.Number, e.Self)
@@ -145,6 +148,17 @@ func (e *Service) runOneOff(ctx context.Context, v *fsm.State, row fsm.Container
 	}
 
 	return code, err
+}
+
+// checkNoSecondWriter refuses to run a service's own command on a volume that its container must have alone. A
+// database's lock file does not protect it from a server in another container.
+func checkNoSecondWriter(v *fsm.State, sv fsm.Service, req api.ExecRequest) error {
+	volume, isExclusive := v.RequiredVolume(sv.Spec)
+	if len(req.Command) > 0 || !isExclusive || len(v.Rows(sv.Name)) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w: without a command, run would start %s a second time on volume %s: "+
+		"name a command, or run 'orchctl stop %[2]s' first", fsm.ErrVolumeConflict, sv.Name, volume)
 }
 
 // keepsEntrypoint reports whether a one-off command goes through the service's entrypoint, as under Compose.

@@ -88,3 +88,26 @@ func TestOnlyComposeServicesKeepTheirEntrypoint(t *testing.T) {
 		}
 	}
 }
+
+func TestRunStartsNoSecondServerOnAVolume(t *testing.T) {
+	data := []appspec.Volume{{Name: "data"}}
+	running := []fsm.Container{{Service: "db", Number: 1}}
+	for name, tt := range map[string]struct {
+		volumes []appspec.Volume
+		rows    []fsm.Container
+		command []string
+		err     error
+	}{
+		"single writer":   {data, running, nil, fsm.ErrVolumeConflict},
+		"replica volume":  {[]appspec.Volume{{Name: "log", Scope: appspec.ScopeReplica}}, running, nil, fsm.ErrVolumeConflict},
+		"another command": {data, running, []string{"psql"}, nil},
+		"no container":    {data, nil, nil, nil},
+		"no volume":       {nil, running, nil, nil},
+	} {
+		v := &fsm.State{Volumes: []fsm.VolumeRecord{{Key: "data", Node: "n1"}}, Containers: tt.rows}
+		sv := fsm.Service{Name: "db", Spec: appspec.Spec{Name: "db", Volumes: tt.volumes}}
+		if err := checkNoSecondWriter(v, sv, api.ExecRequest{Own: true, Command: tt.command}); !errors.Is(err, tt.err) {
+			t.Errorf("%s: err = %v, want %v", name, err, tt.err)
+		}
+	}
+}
