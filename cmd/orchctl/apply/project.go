@@ -213,6 +213,10 @@ func (a *applier) deletableVolumes(file specFile, specs []appspec.Spec, project 
 			continue
 		}
 		for _, v := range spec.Volumes {
+			if spec.Source.Marks.ForRun && a.projects.hasVolume(v.Name) {
+				continue // run may not have read the file that makes it external
+			}
+
 			hasProjectPrefix := slices.Contains(a.ownVolumes, v.Name) && hasValue(spec.Separated.Volumes, v.Name)
 			if spec.Source.Compose || hasProjectPrefix {
 				deletable[v.Name] = !slices.ContainsFunc(file.binds.Volumes, func(name string) bool { return cmp.Or(spec.Separated.Volumes[name], name) == v.Name })

@@ -163,6 +163,13 @@ func (p projectState) isDeployed(name string) bool {
 	return s.Name != "" && !s.OnlyForRun
 }
 
+// hasVolume reports whether a project has the volume with that name in the cluster.
+func (p projectState) hasVolume(name string) bool {
+	return slices.ContainsFunc(p.list, func(project api.ProjectInfo) bool {
+		return slices.ContainsFunc(project.Volumes, func(v api.ProjectVolume) bool { return v.Name == name })
+	})
+}
+
 // onlyForRun returns the keys of those specs that no apply has deployed.
 func (p projectState) onlyForRun(stored map[string]appspec.Spec) (keys []string) {
 	for key, spec := range stored {

@@ -111,6 +111,15 @@ func TestRunStoresAServiceInAnIsolatedProject(t *testing.T) {
 	clitest.WantOutput(t, "apply --yes", "nothing changes")
 }
 
+func TestRunMakesNoExternalVolumeDeletable(t *testing.T) {
+	serveTools(t)
+	clitest.WriteTestFile(t, "prod.yaml", "volumes: {data: {external: true}}\n")
+	clitest.MustRun(t, "apply", "-f", "compose.yaml", "-f", "prod.yaml", "--yes", "--share")
+
+	clitest.MustRun(t, "run", "Admin_Tools", "ls")
+	clitest.WantOutput(t, "down --volumes --yes", "keep volume data:")
+}
+
 func TestRunRefusesWhatApplyWould(t *testing.T) {
 	c := serveTools(t)
 	clitest.WantRejected(t, "run root sh", "services.root.privileged")
