@@ -27,7 +27,7 @@ func inService(service string, command ...string) api.ExecRequest {
 
 // inNewContainer also works for a service that is stopped.
 func inNewContainer(service string, command ...string) api.ExecRequest {
-	return api.ExecRequest{Service: service, Command: command, Own: true}
+	return api.ExecRequest{Service: service, Command: command, Own: true, NoEntrypoint: true}
 }
 
 func (p *installation) onPrimary(command ...string) api.ExecRequest {

@@ -22,6 +22,7 @@ const secretsProject = `services:
       retries: 1
     x-orch:
       before: [/bin/sh, -c, 'test $${#0} = 12', "${FROM_FILE}"]
+      task_entrypoint: [""] # the service's ignores the command, and starts the server
       rollout: {steady: 1s}
 `
 
