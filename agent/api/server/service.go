@@ -113,6 +113,10 @@ func (s *Server) scale(w http.ResponseWriter, r *http.Request) {
 		writeError(w, fmt.Errorf("%w: service %s is being deleted: apply its file to keep it", api.ErrBadRequest, name))
 		return
 	}
+	if sv.IsOnlyForRun() {
+		writeError(w, errOnlyForRun(sv))
+		return
+	}
 	if err := plan.CheckScale(v, sv, body.Count); err != nil {
 		writeError(w, err)
 		return
@@ -180,11 +184,15 @@ func (s *Server) setStopped(w http.ResponseWriter, r *http.Request, stopped bool
 		return
 	}
 	if sv, _ := s.view().Service(r.PathValue("name")); sv.IsOnlyForRun() && !stopped {
-		writeError(w, api.BadRequestf("service %s is only stored for 'orchctl run': deploy it with 'orchctl apply %s'",
-			sv.Name, sv.Spec.NameInFile()))
+		writeError(w, errOnlyForRun(sv))
 		return
 	}
 	s.proposeAndReply(w, r, fsm.StopService{Service: r.PathValue("name"), Stopped: stopped, By: s.callerName(r), IfPending: r.URL.Query().Get("if_pending") == "1"})
+}
+
+func errOnlyForRun(sv fsm.Service) error {
+	return api.BadRequestf("service %s is only stored for 'orchctl run': deploy it with 'orchctl apply %s'",
+		sv.Name, sv.Spec.NameInFile())
 }
 
 func (s *Server) removeService(w http.ResponseWriter, r *http.Request) {

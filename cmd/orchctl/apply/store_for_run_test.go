@@ -88,6 +88,7 @@ func TestOnlyAnApplyStartsAServiceThatRunHasStored(t *testing.T) {
 		}
 	}
 	clitest.WantRejected(t, "start mail", "orchctl apply mail")
+	clitest.WantRejected(t, "scale mail 1", "orchctl apply mail")
 
 	clitest.MustRun(t, "apply", "mail", "--yes")
 	clitest.MustRun(t, "run", "mail")

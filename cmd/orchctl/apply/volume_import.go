@@ -81,7 +81,7 @@ func (a *applier) importDirectories(dirs []compose.LocalDirectory, specs []appsp
 			return fmt.Errorf("%s: reserve volume %s: %w", dir.At, dir.Volume, err)
 		}
 
-		node, err := a.importDirectory(dir, nodeOfGroup(specs, dir.Volume, nodes))
+		node, err := a.importDirectory(dir, nodeOfGroup(specs, dir.Volume, nodes), a.findWriter(dir, specs))
 		if errors.Is(err, fs.ErrPermission) {
 			return fmt.Errorf("%s: %w: import it as root with 'sudo tar -C %q -c . | orchctl volume import %s', and apply again",
 				dir.At, err, dir.Path, dir.Volume)
@@ -185,7 +185,7 @@ func nodeOfGroup(specs []appspec.Spec, volume string, nodes map[string]string) s
 }
 
 // importDirectory imports a directory into a new volume, and returns the volume's node.
-func (a *applier) importDirectory(dir compose.LocalDirectory, node string) (string, error) {
+func (a *applier) importDirectory(dir compose.LocalDirectory, node string, writer *fileOwner) (string, error) {
 	options := api.ImportOptions{Node: node}
 	ctx, cancel := a.requestContext()
 	defer cancel()
@@ -197,7 +197,7 @@ func (a *applier) importDirectory(dir compose.LocalDirectory, node string) (stri
 	r, w := io.Pipe()
 	written := make(chan error, 1)
 	go func() {
-		err := writeDirectory(w, dir.Path, dir.Except)
+		err := writeDirectory(w, dir.Path, dir.Except, writer)
 		w.CloseWithError(err)
 		written <- err
 	}()
@@ -216,8 +216,8 @@ func (a *applier) importDirectory(dir compose.LocalDirectory, node string) (stri
 
 // writeDirectory writes a directory as a tar archive with owners, modes and times. The
 // subdirectories in except are written empty. After an error the archive has no end marker, so it
-// cannot be imported.
-func writeDirectory(w io.Writer, dir string, except []string) error {
+// cannot be imported. A writer gets the files of the user who runs orchctl.
+func writeDirectory(w io.Writer, dir string, except []string, writer *fileOwner) error {
 	archive := tar.NewWriter(w)
 	err := fs.WalkDir(os.DirFS(dir), ".", func(name string, e fs.DirEntry, err error) error {
 		if err != nil || e.Type()&(fs.ModeSocket|fs.ModeDevice) != 0 {
@@ -225,7 +225,7 @@ func writeDirectory(w io.Writer, dir string, except []string) error {
 		}
 
 		file := filepath.Join(dir, name)
-		if err := writeArchiveEntry(archive, file, name, e); err != nil {
+		if err := writeArchiveEntry(archive, file, name, e, writer); err != nil {
 			return err
 		}
 		if e.IsDir() && slices.Contains(except, file) {
@@ -240,7 +240,7 @@ func writeDirectory(w io.Writer, dir string, except []string) error {
 	return archive.Close()
 }
 
-func writeArchiveEntry(archive *tar.Writer, file, name string, e fs.DirEntry) error {
+func writeArchiveEntry(archive *tar.Writer, file, name string, e fs.DirEntry, writer *fileOwner) error {
 	info, err := e.Info()
 	link := ""
 	if err == nil && e.Type() == fs.ModeSymlink {
@@ -256,6 +256,11 @@ func writeArchiveEntry(archive *tar.Writer, file, name string, e fs.DirEntry) er
 	}
 
 	header.Name = name
+	if writer != nil && header.Uid == os.Geteuid() {
+		header.Uid, header.Gid = writer.uid, writer.gid
+		header.Uname, header.Gname = "", ""
+	}
+
 	if err := archive.WriteHeader(header); err != nil || !e.Type().IsRegular() {
 		return err
 	}

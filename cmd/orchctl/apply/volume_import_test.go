@@ -56,7 +56,7 @@ func TestDirectoryArchiveKeepsOwnersAndLeavesOutOtherVolumes(t *testing.T) {
 	dir := t.TempDir()
 	var archive bytes.Buffer
 	if err := errors.Join(os.MkdirAll(filepath.Join(dir, "other", "inner"), 0o755), os.WriteFile(filepath.Join(dir, "file"), []byte("x"), 0o600),
-		os.Symlink("file", filepath.Join(dir, "link")), writeDirectory(&archive, dir, []string{filepath.Join(dir, "other")})); err != nil {
+		os.Symlink("file", filepath.Join(dir, "link")), writeDirectory(&archive, dir, []string{filepath.Join(dir, "other")}, nil)); err != nil {
 		t.Fatal(err)
 	}
 	var names []string

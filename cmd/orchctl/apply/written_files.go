@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -12,6 +13,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
+	"orch/cmd/orchctl/cli/selection"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
 	"orch/fsm/appspec"
@@ -24,7 +26,7 @@ import (
 // AddDiscardFilesFlag defines --discard-files.
 func AddDiscardFilesFlag(cmd *cobra.Command, discard *bool) {
 	cmd.Flags().BoolVar(discard, "discard-files", false,
-		"Replace containers although files that they wrote to mounted source code or copies are lost")
+		"Go on although files that containers wrote to mounted source code or copies are lost")
 }
 
 // WrittenFiles are the files that would be lost with the containers of some services.
@@ -34,15 +36,58 @@ type WrittenFiles []writtenPath
 type writtenPath struct {
 	api.WrittenPath
 	service, nameInFile string
-	// project is the directory of the Compose file. A command that reads none assumes the current one.
+	// project is the directory of the Compose file, relative to the current one.
 	project string
+	// isRemoved is set if the service gets no new containers.
+	isRemoved bool
 }
+
+// containerFate is what a command does to the containers of a service.
+type containerFate int
+
+const (
+	fateReplaced containerFate = iota
+	fateRemoved
+)
 
 // FindWrittenFiles asks what the containers of services have written. It warns of those that it cannot check.
 func FindWrittenFiles(ctx context.Context, s *cli.Session, c *api.Client, services []string) (WrittenFiles, error) {
+	return findWrittenFiles(ctx, s, c, services, fateReplaced, findProjectDirectory())
+}
+
+// CheckRemoval refuses to remove services whose containers have files that would be lost.
+func CheckRemoval(ctx context.Context, s *cli.Session, c *api.Client, services []string) error {
+	files, err := findWrittenFiles(ctx, s, c, services, fateRemoved, findProjectDirectory())
+	return cmp.Or(err, files.Refusal())
+}
+
+// findProjectDirectory returns the directory of the Compose file that apply would read, or else the current one.
+func findProjectDirectory() string {
+	in := compose.Input{Env: selection.Environment()}
+	if err := in.FindFiles(); err != nil {
+		return "."
+	}
+	return filepath.Dir(in.Files[0].Name)
+}
+
+// relativeDirectory returns the path from the current directory to dir, or else dir itself.
+func relativeDirectory(dir string) string {
+	current, currentErr := filepath.Abs(".")
+	current, linkErr := filepath.EvalSymlinks(current) // ".." leads to the real parent
+	resolved, dirErr := filepath.EvalSymlinks(dir)
+	relative, err := filepath.Rel(current, resolved)
+	if cmp.Or(currentErr, linkErr, dirErr, err) != nil {
+		return dir
+	}
+	return relative
+}
+
+func findWrittenFiles(
+	ctx context.Context, s *cli.Session, c *api.Client, services []string, fate containerFate, project string,
+) (WrittenFiles, error) {
 	var all WrittenFiles
 	for _, service := range services {
-		found, err := queryWrittenFiles(ctx, s, c, api.WrittenFilesQuery{Service: service})
+		found, err := queryWrittenFiles(ctx, s, c, api.WrittenFilesQuery{Service: service}, fate, project)
 		if err != nil {
 			return nil, err
 		}
@@ -57,7 +102,7 @@ func (w WrittenFiles) Only(keep func(service string) bool) WrittenFiles {
 }
 
 func queryWrittenFiles(
-	ctx context.Context, s *cli.Session, c *api.Client, q api.WrittenFilesQuery,
+	ctx context.Context, s *cli.Session, c *api.Client, q api.WrittenFilesQuery, fate containerFate, project string,
 ) (WrittenFiles, error) {
 	requestCtx, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
@@ -71,32 +116,48 @@ func queryWrittenFiles(
 		return nil, err
 	}
 
+	remedy := ""
+	if fate == fateReplaced {
+		remedy = "; its node keeps a container that has any for 7 days, for 'orchctl cp --previous'"
+	}
 	for _, reason := range files.Unchecked {
-		cli.PrintLine(s.Stderr, "warning: cannot check for files that would be lost in %s; "+
-			"its node keeps a container that has any for 7 days, for 'orchctl cp --previous'", reason)
+		cli.PrintLine(s.Stderr, "warning: cannot check for files that would be lost in %s%s", reason, remedy)
 	}
 
 	found := make(WrittenFiles, len(files.Paths))
 	for i, p := range files.Paths {
-		found[i] = writtenPath{WrittenPath: p, service: q.Service, nameInFile: q.Service}
+		found[i] = writtenPath{WrittenPath: p, service: q.Service, nameInFile: q.Service,
+			project: project, isRemoved: fate == fateRemoved}
 	}
 	return found, nil
 }
 
-// checkWrittenFiles refuses to replace containers whose files the new ones would lack. A dry run only warns.
+// checkWrittenFiles refuses to replace or prune containers whose files would be lost. A dry run only warns.
 func (a *applier) checkWrittenFiles(c change) error {
 	isChecked := a.projects.level >= fsm.SafeDefaultsLevel && !a.target().isDisposable() && !a.rehearseOnly
 	if a.discardFiles || !isChecked {
 		return nil
 	}
 
-	var lost WrittenFiles
+	var pruned []string
+	for _, r := range c.plans {
+		if r.Dropped {
+			pruned = append(pruned, r.Service)
+		}
+	}
+
+	project := relativeDirectory(c.file.binds.Directory)
+	lost, err := findWrittenFiles(a.ctx, a.Session, a.client, pruned, fateRemoved, project)
+	if err != nil {
+		return err
+	}
+
 	for i, spec := range c.specs {
 		if !a.mayReplaceContainers(c.plans[i]) {
 			continue
 		}
 
-		found, err := a.findLostFiles(c, spec)
+		found, err := a.findLostFiles(c, spec, project)
 		if err != nil {
 			return err
 		}
@@ -122,11 +183,11 @@ func (a *applier) mayReplaceContainers(r Result) bool {
 }
 
 // findLostFiles returns the files of one service that no mount of its new spec covers.
-func (a *applier) findLostFiles(c change, spec appspec.Spec) (lost WrittenFiles, err error) {
+func (a *applier) findLostFiles(c change, spec appspec.Spec, project string) (lost WrittenFiles, err error) {
 	q := api.WrittenFilesQuery{Service: spec.Name, Mounts: spec.Source.Marks.UnsavedMounts}
 	q.Covered = coveredPaths(c.file, spec)
 
-	found, err := queryWrittenFiles(a.ctx, a.Session, a.client, q)
+	found, err := queryWrittenFiles(a.ctx, a.Session, a.client, q, fateReplaced, project)
 	for _, p := range found {
 		p.nameInFile = spec.NameInFile()
 		isReplacedByParent := !isUnsaved(spec, p.Target) &&
@@ -136,7 +197,6 @@ func (a *applier) findLostFiles(c change, spec appspec.Spec) (lost WrittenFiles,
 			continue
 		}
 
-		p.project = c.file.binds.Directory
 		lost = append(lost, p)
 	}
 	return lost, err

@@ -38,14 +38,23 @@ func (w WrittenFiles) Refusal() error {
 
 // explain lists the files, and says how to keep them.
 func (w WrittenFiles) explain() string {
-	var found, commands, mounts, unmountable []string
+	var found, commands, toMerge, mounts, unmountable []string
 	for _, p := range w {
 		found = append(found, p.describe())
-		if database, isLog := p.databaseOfLog(); isLog {
-			commands = appendNew(commands, database.copyCommand())
-		}
-		commands = appendNew(commands, p.copyCommand())
 
+		apart := ""
+		if w.overlapsEarlierContainer(p.container()) {
+			apart = fmt.Sprintf("./%s-%d-files", p.service, p.Number)
+			toMerge = appendNew(toMerge, shellWord(p.fromCurrentDirectory(apart)))
+		}
+		if database, isLog := p.databaseOfLog(); isLog {
+			commands = appendNew(commands, database.copyCommand(apart))
+		}
+		commands = appendNew(commands, p.copyCommand(apart))
+
+		if p.isRemoved {
+			continue
+		}
 		if !p.canBeVolume() {
 			unmountable = appendNew(unmountable, displayPath(p.Path))
 			continue
@@ -59,15 +68,35 @@ func (w WrittenFiles) explain() string {
 			fmt.Fprintf(&text, "%s\n    %s\n", heading, strings.Join(lines, "\n    "))
 		}
 	}
-	writeList("new containers would lack files that these have written:", found)
+	writeList("files that these containers have written would be lost:", found)
 	writeList("To keep them, copy them to the directory of the Compose file:", commands)
+	writeList("Several containers have written to the same paths, so merge these with the first copy:", toMerge)
 	writeList("Then mount them, and run 'orchctl apply --import-data':", mounts)
 	writeList("No volume can hold these without hiding source code. Make the program write to a mounted directory,\n"+
 		"move the copies there, and apply with --import-data and --discard-files:", unmountable)
 
+	if slices.ContainsFunc(w, func(p writtenPath) bool { return p.isRemoved }) {
+		text.WriteString("Once they are copied, or to lose them, pass --discard-files")
+		return text.String()
+	}
+
 	fmt.Fprintf(&text, "To lose them this time, pass --discard-files. If they never matter, append ':ro'\n"+
 		"to the mount of %s, or set 'x-orch: {as: copy}' in its long form", displayPath(w[0].Target))
 	return text.String()
+}
+
+// overlapsEarlierContainer reports whether the copies from a container could overwrite those from one before it.
+func (w WrittenFiles) overlapsEarlierContainer(container string) bool {
+	first := slices.IndexFunc(w, func(p writtenPath) bool { return p.container() == container })
+	return slices.ContainsFunc(w[first:], func(p writtenPath) bool {
+		return p.container() == container && slices.ContainsFunc(w[:first], p.overlaps)
+	})
+}
+
+// overlaps counts a database and its log as one path.
+func (p writtenPath) overlaps(other writtenPath) bool {
+	a, b := strings.TrimSuffix(p.localPath(), walSuffix), strings.TrimSuffix(other.localPath(), walSuffix)
+	return isWithin(a, b) || isWithin(b, a)
 }
 
 func appendNew(lines []string, line string) []string {
@@ -114,16 +143,33 @@ func (p writtenPath) describe() string {
 // localPath returns where Compose would have had the files.
 func (p writtenPath) localPath() string { return p.Source + strings.TrimPrefix(p.Path, p.Target) }
 
+// fromCurrentDirectory converts a path of the Compose file for the user's shell.
+func (p writtenPath) fromCurrentDirectory(local string) string {
+	if p.project == "." || filepath.IsAbs(local) || strings.HasPrefix(local, "~") {
+		return local
+	}
+
+	joined := filepath.Join(p.project, local)
+	if filepath.IsLocal(joined) {
+		return "./" + joined // it must not look like a flag or a container
+	}
+	return joined
+}
+
 // copyCommand copies the content of a directory, because the local one may exist.
-func (p writtenPath) copyCommand() string {
+// The copy goes into the directory apart, if that is set.
+func (p writtenPath) copyCommand(apart string) string {
 	from, to := p.container()+":"+p.Path, p.localPath()
+	if apart != "" {
+		to = apart + p.Path
+	}
 	if !p.isFile() {
 		from += "/."
 	}
 
-	command := fmt.Sprintf("orchctl cp %s %s", shellWord(from), shellWord(to))
-	if parent := to[:max(0, strings.LastIndex(to, "/"))]; len(parent) > len(p.Source) {
-		return fmt.Sprintf("mkdir -p %s && %s", shellWord(parent), command)
+	command := fmt.Sprintf("orchctl cp %s %s", shellWord(from), shellWord(p.fromCurrentDirectory(to)))
+	if parent := to[:max(0, strings.LastIndex(to, "/"))]; len(parent) > len(p.Source) || apart != "" {
+		return fmt.Sprintf("mkdir -p %s && %s", shellWord(p.fromCurrentDirectory(parent)), command)
 	}
 	return command
 }

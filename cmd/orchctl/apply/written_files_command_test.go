@@ -22,6 +22,8 @@ import (
 type writingSite struct {
 	*clitest.VolumeCluster
 	t *testing.T
+	// others are written by further containers.
+	others []api.WrittenPath
 }
 
 const siteMount = "'./site:/srv'"
@@ -54,7 +56,7 @@ func (s *writingSite) list(ctx context.Context, q api.WrittenFilesQuery) (api.Wr
 	for i := range l.Paths {
 		l.Paths[i].Number = 1
 	}
-	return api.WrittenFiles{Paths: l.Paths}, nil
+	return api.WrittenFiles{Paths: append(l.Paths, s.others...)}, nil
 }
 
 func (s *writingSite) newest() fsm.Revision {
@@ -118,6 +120,72 @@ func TestWrittenFilesStopWhatReplacesContainers(t *testing.T) {
 	}
 	for _, command := range commands {
 		clitest.MustRun(t, strings.Fields(command+" --wait=0 --discard-files")...)
+	}
+}
+
+func TestWrittenFilesStopWhatRemovesServices(t *testing.T) {
+	for _, command := range []string{"down --yes --wait=0", "apply --prune --yes --wait=0"} {
+		t.Run(command, func(t *testing.T) {
+			s := startWritingSite(t)
+			s.write("container/srv/media/a.png")
+			clitest.WriteTestFile(t, "compose.yaml", "name: shop\nservices: {db: {image: 'db:1'}}")
+			isRemoved := func() bool {
+				sv, exists := s.View().Service("web")
+				return !exists || sv.Removing
+			}
+
+			err := s.wantRefusal(strings.Fields(command)...)
+			clitest.WantError(t, err, "orchctl cp web/1:/srv/media/. ./site/media ", "Once they are copied")
+			if strings.Contains(err.Error(), "mount") || isRemoved() {
+				t.Errorf("err = %v, removed = %t; want only the copies, and the service kept", err, isRemoved())
+			}
+
+			clitest.MustRun(t, strings.Fields(command+" --discard-files")...)
+			if !isRemoved() {
+				t.Error("--discard-files has not removed the service")
+			}
+		})
+	}
+}
+
+func TestNodeThatDoesNotRespondStopsNoRemoval(t *testing.T) {
+	s := startWritingSite(t)
+	s.Start("web", 2, "n2")
+
+	out := clitest.MustRun(t, "down", "--yes", "--wait=0")
+	if !strings.Contains(out, "web on n2: connection refused") || strings.Contains(out, "--previous") {
+		t.Errorf("want a warning that promises no kept container:\n%s", out)
+	}
+}
+
+func TestAdviceKeepsTheFilesOfReplicasApart(t *testing.T) {
+	s := startWritingSite(t)
+	s.write("container/srv/db-wal")
+	for i, file := range []string{"/srv/db", "/srv/other.json"} {
+		s.others = append(s.others,
+			api.WrittenPath{Number: i + 2, Path: file, Newest: file, Files: 1, Source: "./site", Target: "/srv"})
+	}
+
+	clitest.WantError(t, s.wantRefusal("restart", "web"), "orchctl cp web/2:/srv/db ./site/db ",
+		"mkdir -p ./web-1-files/srv && orchctl cp web/1:/srv/db ./web-1-files/srv/db ",
+		"orchctl cp web/1:/srv/db-wal ./web-1-files/srv/db-wal ",
+		"orchctl cp web/3:/srv/other.json ./site/other.json ", "first copy: ./web-1-files No volume")
+}
+
+func TestAdviceInASubdirectoryCopiesToTheProject(t *testing.T) {
+	s := startWritingSite(t)
+	s.write("docs/container/srv/public/media/a.png")
+	s.writeFile(2, siteMount)
+	socket, _ := filepath.Abs("bundles.sock")
+	if err := os.Symlink(socket, "docs/bundles.sock"); err != nil {
+		t.Fatal(err)
+	}
+	t.Chdir("docs")
+
+	for _, command := range []string{"apply --yes", "restart web"} {
+		clitest.WantError(t, s.wantRefusal(strings.Fields(command)...),
+			"mkdir -p ../site/public && orchctl cp web/1:/srv/public/media/. ../site/public/media ",
+			"- ./site/public/media:/srv/public/media ")
 	}
 }
 

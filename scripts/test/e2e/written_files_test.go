@@ -41,7 +41,7 @@ func TestUploadsInMountedSourceCodeAreNotDropped(t *testing.T) {
 	applyArgs := []string{"apply", "-f", filepath.Join(dir, "compose.yaml"), "--yes", "--wait", "5m"}
 
 	write := func(name, content string) { c.must(os.WriteFile(filepath.Join(dir, name), []byte(content), 0o644)) }
-	write("Dockerfile", "FROM "+image+"\nWORKDIR /app\nCOPY . /app\n")
+	write("Dockerfile", "FROM "+image+"\nWORKDIR /app\nCOPY . /app\nRUN chown -R 1234:1234 /app\nUSER 1234:1234\n")
 	write(".dockerignore", "compose.yaml\nmedia\n")
 	write("pages/package.json", "{}")
 	apply := func(version int, mount string, flags ...string) (string, error) {
@@ -82,10 +82,13 @@ func TestUploadsInMountedSourceCodeAreNotDropped(t *testing.T) {
 	}
 	t.Log(refusal)
 
-	c.ctl("cp", command[1], filepath.Join(dir, command[2]))
+	c.ctl("cp", command[1], command[2])
 	mustApply(3, mount[1], "--import-data")
 	mustApply(4, mount[1])
 	if got := strings.TrimSpace(shell("echo $VERSION $(cat media/2027/photo)")); got != "4 second" {
 		t.Errorf("version and upload = %q, want 4 second", got)
 	}
+
+	// The container's user can still write, although the copy has belonged to the local user.
+	shell("set -e; echo third >>media/2027/photo; touch media/new media/2027/new")
 }

@@ -14,6 +14,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/app/deployment"
 	"orch/cmd/orchctl/app/service"
+	"orch/cmd/orchctl/apply"
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/cli/await"
 	"orch/cmd/orchctl/cli/selection"
@@ -36,7 +37,7 @@ type downPlan struct {
 
 // Down returns 'orchctl down'.
 func (a Commands) Down() *cobra.Command {
-	var yes, volumes bool
+	var yes, volumes, discardFiles bool
 	var wait time.Duration
 	cmd := &cobra.Command{
 		Use: "down", Short: "Remove a project's services, and optionally its volumes", Args: cobra.NoArgs,
@@ -56,6 +57,7 @@ The variables of 'orchctl env set' stay for the next apply, unless you pass --vo
 
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt for confirmation")
 	cmd.Flags().BoolVarP(&volumes, "volumes", "v", false, "Also delete the project's volumes, data and variables")
+	apply.AddDiscardFilesFlag(cmd, &discardFiles)
 	await.AddFlag(cmd, &wait, 5*time.Minute, "a service or a volume is gone")
 
 	rule := selection.Rule{Changes: true, Whole: true}
@@ -73,6 +75,14 @@ The variables of 'orchctl env set' stay for the next apply, unless you pass --vo
 			return service.WarnOfLostBackups(ctx, a.Stderr, c, plan.Services...)
 		}); err != nil {
 			return err
+		}
+
+		if !discardFiles { // each service has its own timeout
+			if err := a.WithClient(cmd, func(_ context.Context, c *api.Client) error {
+				return apply.CheckRemoval(cmd.Context(), a.Session, c, plan.Services)
+			}); err != nil {
+				return err
+			}
 		}
 
 		plan.list(a.Stderr)
