@@ -248,7 +248,7 @@ services:
 		t.Errorf("want the warning only at the end:\n%s", out)
 	}
 
-	stdout, stderr, err := clitest.RunWithStreams(t, "apply -o json --yes")
+	stdout, _, err := clitest.RunWithStreams(t, "apply -o json --yes")
 	if err != nil || !json.Valid([]byte(stdout)) {
 		t.Fatalf("output = %q, %v; want JSON", stdout, err)
 	}
@@ -260,7 +260,7 @@ services:
 
 	c.Start("wiki", 1, "n1")
 	write(2, 2)
-	_, stderr, _ = clitest.RunWithStreams(t, "apply -o json --dry-run")
+	_, stderr, _ := clitest.RunWithStreams(t, "apply -o json --dry-run")
 	clitest.WantText(t, stderr, database)
 
 	fmt.Fprintln(clitest.OpenPseudoTerminal(t), "n")
