@@ -84,7 +84,9 @@ func (r *Runner) shouldKeep(ctx context.Context, c Container, o keepOptions) (bo
 
 	k := rowKeyOf(c)
 	kept, err := r.KeptContainers(ctx, k.service)
-	hasOne := slices.ContainsFunc(kept, func(other KeptContainer) bool { return other.Number == k.number && other.ID != c.ID })
+	hasOne := slices.ContainsFunc(kept, func(other KeptContainer) bool {
+		return other.Number == k.number && other.ID != c.ID
+	})
 	return !hasOne, err
 }
 
@@ -138,7 +140,8 @@ func (r *Runner) markKept(ctx context.Context, c Container, reason string) error
 // createdName returns the name with which a row's container was created, which the directory of its files has too.
 func (r *Runner) createdName(c Container) string {
 	k := rowKeyOf(c)
-	return Name(r.cfg.ClusterID(), fsm.Container{Service: k.service, Number: k.number, Generation: labeledVersion(c).generation})
+	row := fsm.Container{Service: k.service, Number: k.number, Generation: labeledVersion(c).generation}
+	return Name(r.cfg.ClusterID(), row)
 }
 
 // markFilesKept leaves the files of a kept container in place, because the engine mounts them to read from it.

@@ -57,7 +57,8 @@ func (r *Runner) halt(ctx context.Context, row *fsm.Container, c Container, cras
 }
 
 // stopRestartable gives a restartable container its stop signal and grace period, and records how its run has ended.
-func (r *Runner) stopRestartable(ctx context.Context, row *fsm.Container, c Container, grace time.Duration) (bool, error) {
+func (r *Runner) stopRestartable(ctx context.Context, row *fsm.Container, c Container,
+	grace time.Duration) (bool, error) {
 	killed, err := r.stopWithoutRemoving(ctx, c, grace)
 	if err != nil {
 		return false, err
@@ -87,7 +88,8 @@ func (r *Runner) endRun(id string, end runEnd) {
 
 // restartOrKeep starts a restartable container for a row. If that is of no use, it keeps the container and returns
 // the zero Container, so that a new one takes its place.
-func (r *Runner) restartOrKeep(ctx context.Context, row fsm.Container, revision fsm.Revision, old Container) (Container, error) {
+func (r *Runner) restartOrKeep(ctx context.Context, row fsm.Container, revision fsm.Revision,
+	old Container) (Container, error) {
 	record, _ := r.records.get(old.ID)
 	record = record.afterRun(r.cfg.BootID)
 

@@ -100,8 +100,8 @@ type Config struct {
 	StopAndKeep func(ctx context.Context, id string, grace time.Duration) (killed bool, err error)
 	// KeptStore keeps containers whose files must outlast them. If it is nil, they are removed.
 	KeptStore KeptStore
-	// Restarter starts the containers of Compose services again, and needs KeptStore, RecordDir and BootID. If it is nil,
-	// they are replaced like any other.
+	// Restarter starts the containers of Compose services again, and needs KeptStore, RecordDir and BootID.
+	// If it is nil, they are replaced like any other.
 	Restarter Restarter
 	RecordDir string // has a file for each container that may start again
 	BootID    string // differs after each boot of the machine

@@ -310,7 +310,8 @@ func TestIncomingFilesGetTheOwnersThatAreThere(t *testing.T) {
 		{archive: "../a=1", dest: "/up", loose: true, want: "outside the target"},
 		{archive: "a=>key", dest: "/up", loose: true, want: "none of its earlier files"},
 	} {
-		got, err := extracted(t, &fakeDestination{files: sampleFiles}, Request{Dest: c.dest, Loose: c.loose}, strings.Fields(c.archive)...)
+		req := Request{Dest: c.dest, Loose: c.loose}
+		got, err := extracted(t, &fakeDestination{files: sampleFiles}, req, strings.Fields(c.archive)...)
 		if got != c.want && (err == nil || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s to %s: %q, %v; want %q", c.archive, c.dest, got, err, c.want)
 		}

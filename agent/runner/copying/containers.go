@@ -55,7 +55,8 @@ func containersOfRows(rows []fsm.Container) (list api.CopyContainers) {
 }
 
 // askAllNodes puts the container that was kept last first.
-func (s *Service) askAllNodes(ctx context.Context, v *fsm.State, req api.FilesRequest) (all api.CopyContainers, err error) {
+func (s *Service) askAllNodes(ctx context.Context, v *fsm.State,
+	req api.FilesRequest) (all api.CopyContainers, err error) {
 	var mu sync.Mutex
 	var asking sync.WaitGroup
 	for _, node := range v.Nodes {
@@ -106,7 +107,8 @@ func (s *Service) containersOn(ctx context.Context, req api.FilesRequest) (list 
 
 	found, err := s.localContainers(ctx, req)
 	for _, c := range found {
-		list.Containers = append(list.Containers, api.CopyContainer{Number: c.Number, Node: s.Self, Kept: c.KeptSince()})
+		list.Containers = append(list.Containers,
+			api.CopyContainer{Number: c.Number, Node: s.Self, Kept: c.KeptSince()})
 	}
 	return list, err
 }

@@ -78,7 +78,8 @@ func (f *firstByteWriter) Write(p []byte) (int, error) {
 }
 
 // CopyTo extracts an archive in a container, once all of it has arrived.
-func (s *Service) CopyTo(ctx context.Context, req api.FilesRequest, archive io.Reader) (result api.CopyResult, err error) {
+func (s *Service) CopyTo(ctx context.Context, req api.FilesRequest,
+	archive io.Reader) (result api.CopyResult, err error) {
 	release, err := s.wakePreview(ctx, req)
 	if err != nil {
 		return result, err
@@ -115,12 +116,14 @@ func (s *Service) CopyTo(ctx context.Context, req api.FilesRequest, archive io.R
 	return result, err
 }
 
-func (s *Service) extract(ctx context.Context, req api.FilesRequest, c runner.Container, spool *filecopy.Spool) (api.CopyResult, error) {
+func (s *Service) extract(ctx context.Context, req api.FilesRequest, c runner.Container,
+	spool *filecopy.Spool) (api.CopyResult, error) {
 	sv, _ := s.Views.Committed().Service(req.Service)
 	s.OneOffs.Count(sv.Spec)
 	defer s.OneOffs.Count(sv.Spec)
 
-	plan, source, err := s.Docker.WriteFiles(ctx, s.Runner.FileAccess(c), filecopy.Request{Dest: req.Path, Loose: req.Loose}, spool)
+	target := filecopy.Request{Dest: req.Path, Loose: req.Loose}
+	plan, source, err := s.Docker.WriteFiles(ctx, s.Runner.FileAccess(c), target, spool)
 	if err != nil {
 		return api.CopyResult{}, err
 	}

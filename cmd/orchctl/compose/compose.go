@@ -272,7 +272,8 @@ func (cr *converter) addError(text string, at ...string) {
 }
 
 func (cr *converter) addNote(text string, at ...string) {
-	cr.notes = append(cr.notes, note{line: cr.lines.lineOf(at...), key: dottedPath(at), service: serviceAt(at), text: text})
+	cr.notes = append(cr.notes,
+		note{line: cr.lines.lineOf(at...), key: dottedPath(at), service: serviceAt(at), text: text})
 }
 
 // explain records a note that only describes the conversion, and so is no warning.

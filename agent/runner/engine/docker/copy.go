@@ -43,7 +43,8 @@ func (d *Engine) openFiles(ctx context.Context, access engine.FileAccess) (conta
 	}
 
 	return containerFiles{
-		d: d, id: c.ID, mounts: fileMountsOf(inspected, access.Locate), isRootReadOnly: inspected.HostConfig.ReadonlyRootfs,
+		d: d, id: c.ID, mounts: fileMountsOf(inspected, access.Locate),
+		isRootReadOnly: inspected.HostConfig.ReadonlyRootfs,
 	}, c, nil
 }
 
@@ -168,7 +169,8 @@ func (d *Engine) WriteFiles(
 		return nil, "", err
 	}
 
-	err = errors.Join(disk.SyncFileSystemOrAll(dir), disk.SyncFileSystemOrAll(d.volumes.Dir)) // a volume may be below dir
+	// A volume may be below dir.
+	err = errors.Join(disk.SyncFileSystemOrAll(dir), disk.SyncFileSystemOrAll(d.volumes.Dir))
 	return plan, source, err
 }
 

@@ -28,7 +28,9 @@ func (ls *copyLocks) record(c engine.Container) (unlock func()) {
 	defer ls.mu.Unlock()
 
 	lock := &copyLock{container: c}
-	ls.list = slices.DeleteFunc(ls.list, func(l *copyLock) bool { return !l.ended.IsZero() && time.Since(l.ended) > copyMemory })
+	ls.list = slices.DeleteFunc(ls.list, func(l *copyLock) bool {
+		return !l.ended.IsZero() && time.Since(l.ended) > copyMemory
+	})
 	ls.list = append(ls.list, lock)
 
 	return sync.OnceFunc(func() {

@@ -86,7 +86,8 @@ func (ms fileMounts) areInPlace() bool {
 func (ms fileMounts) forHelper() (binds []mount.Mount) {
 	for _, m := range ms.list {
 		if m.source != "" {
-			binds = append(binds, mount.Mount{Type: mount.TypeBind, Source: m.source, Target: m.target, ReadOnly: m.isReadOnly})
+			binds = append(binds,
+				mount.Mount{Type: mount.TypeBind, Source: m.source, Target: m.target, ReadOnly: m.isReadOnly})
 		}
 	}
 	return binds
@@ -144,7 +145,8 @@ func (f containerFiles) withCommitted(ctx context.Context, c engine.Container, u
 		uncanceled := context.WithoutCancel(ctx) // Docker completes a canceled commit
 		defer func() { err = errors.Join(err, f.d.removeFlattenedImage(uncanceled, owner)) }()
 
-		committed, err := f.d.api().ContainerCommit(uncanceled, c.ID, container.CommitOptions{Config: &container.Config{Labels: labels}})
+		options := container.CommitOptions{Config: &container.Config{Labels: labels}}
+		committed, err := f.d.api().ContainerCommit(uncanceled, c.ID, options)
 		if err != nil {
 			return fmt.Errorf("make a temporary image of %s: %w", c.Name, classify(err))
 		}

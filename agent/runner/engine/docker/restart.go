@@ -76,6 +76,7 @@ func (d *Engine) restart(ctx context.Context, id string, s engine.Spec) error {
 }
 
 // explainMissingMount marks a failed start that a new container would share, as while a disk is not mounted yet.
+// It reads Docker's text, because the error has no type of its own and orchd's unit hides some host paths.
 func explainMissingMount(s engine.Spec, err error) error {
 	for _, m := range s.Mounts {
 		if err != nil && m.MustExist && strings.Contains(err.Error(), m.Source) {

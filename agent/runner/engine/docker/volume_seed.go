@@ -143,7 +143,10 @@ func (d *Engine) seedVolume(ctx context.Context, p containerPlan, target, parent
 		// Docker populates volumes but not bind mounts, so this is a volume that binds the directory.
 		bound := &mount.Driver{Name: "local", Options: map[string]string{"type": "none", "o": "bind", "device": staged}}
 		mounts := []mount.Mount{
-			{Type: mount.TypeVolume, Target: target, VolumeOptions: &mount.VolumeOptions{DriverConfig: bound, NoCopy: p.layout.mountAt(target).NoCopy}},
+			{
+				Type: mount.TypeVolume, Target: target,
+				VolumeOptions: &mount.VolumeOptions{DriverConfig: bound, NoCopy: p.layout.mountAt(target).NoCopy},
+			},
 			{Type: mount.TypeBind, Source: staged, Target: helperMount},
 		}
 		setOwner := func(id string) error { return d.setOwner(ctx, id, staged, p, p.layout.mountAt(target)) }

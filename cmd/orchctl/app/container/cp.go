@@ -162,7 +162,9 @@ func findCopyContainers(ctx context.Context, c *api.Client, req api.FilesRequest
 	name := req.Service
 	if req.Number != 0 {
 		name = fmt.Sprintf("%s/%d", req.Service, req.Number)
-		list.Containers = slices.DeleteFunc(list.Containers, func(c api.CopyContainer) bool { return c.Number != req.Number })
+		list.Containers = slices.DeleteFunc(list.Containers, func(c api.CopyContainer) bool {
+			return c.Number != req.Number
+		})
 	}
 
 	switch {
@@ -240,7 +242,8 @@ func (a invocation) explainChoice(order copyOrder, list api.CopyContainers) {
 }
 
 // upload copies to every container that does not see an earlier one's copy.
-func (a invocation) upload(cmd *cobra.Command, c *api.Client, order copyOrder, list api.CopyContainers, size filecopy.Summary) error {
+func (a invocation) upload(cmd *cobra.Command, c *api.Client, order copyOrder, list api.CopyContainers,
+	size filecopy.Summary) error {
 	var results []api.CopyResult
 	var lines []string
 	var err error
