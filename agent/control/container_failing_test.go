@@ -14,13 +14,18 @@ import (
 // withRolledOutService runs a test once a service is rolled out. elect replaces the leader.
 func withRolledOutService(t *testing.T, s appspec.Spec, test func(c *fakeCluster, elect func(node string))) {
 	t.Helper()
+	withRolledOut(t, fsm.PutService{Spec: s}, test)
+}
+
+func withRolledOut(t *testing.T, put fsm.PutService, test func(c *fakeCluster, elect func(node string))) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "a", "b", "c")
 		defer c.startDefaultRunners("a", "b", "c")()
 		_, stop := c.startLeader("a")
 		defer func() { stop() }()
 
-		c.mustPropose(fsm.PutService{Spec: s})
+		c.mustPropose(put)
 		c.waitUntil(time.Minute, "rolled out", func(v *fsm.State) bool {
 			return v.Services[0].Newest().Outcome == fsm.Good
 		})

@@ -204,6 +204,29 @@ func TestContainerThatFailsAloneIsStoppedAndRestarted(t *testing.T) {
 	}
 }
 
+// Only its own node has the files that a container of a Compose service has written.
+func TestComposeContainerThatFailsAloneRestartsOnItsNodeFirst(t *testing.T) {
+	for _, replicas := range []int{1, 3} {
+		put := fsm.PutService{Spec: webSpec(replicas), Marks: appspec.SpecMarks{Compose: true}}
+		withRolledOut(t, put, func(c *fakeCluster, _ func(string)) {
+			home := mustRow(c.t, c, 1).Node
+
+			for restarts := 1; restarts <= 2; restarts++ {
+				broken := c.net.container(rowAddr(mustRow(c.t, c, 1)))
+				c.failChecks(503, func(container *fakeContainer) bool { return container == broken })
+				c.waitUntil(5*time.Minute, "it is repaired", func(v *fsm.State) bool {
+					row, _ := v.Container("acts", 1)
+					return row.Restarts.Count == restarts && row.IsHealthy() && !row.Recovering
+				})
+
+				if node := mustRow(c.t, c, 1).Node; (node == home) != (restarts == 1) {
+					c.t.Fatalf("after restart %d it is on %s, want only the first on %s\n%s", restarts, node, home, c.dump())
+				}
+			}
+		})
+	}
+}
+
 func TestAllAreRestartedIfAFreshContainerWorks(t *testing.T) {
 	for _, n := range []int{1, 3} {
 		withRolledOutService(t, webSpec(n), func(c *fakeCluster, _ func(string)) {

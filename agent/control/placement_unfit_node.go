@@ -105,6 +105,13 @@ func (rp *repairPlanner) nodeAfterFailingAlone(row fsm.Container, sv fsm.Service
 	if !failsAlone(rp.v, row) || !canReplaceUnstopped(rp.v, sv, row) || row.Build != sv.Newest().Build {
 		return "", false
 	}
+
+	// A container that keeps its files leaves them only if a restart has not helped.
+	wasJustRestarted := rp.now-row.Restarts.At < fsm.CrashLoopGap
+	if rp.v.RestartsSameContainer(sv) && !wasJustRestarted {
+		return "", false
+	}
+
 	return rp.scheduler().pickFitNode(row)
 }
 
