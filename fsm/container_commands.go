@@ -187,6 +187,7 @@ func (p Place) apply(d *draft) (any, error) {
 		Desired: Running, Observed: Pending, Build: revision.Build, Image: revision.Spec.Image, ImageID: revision.ImageID,
 		Reason: d.truncateReason(p.Reason), Since: d.Stamp, Began: d.Stamp, StandIn: p.StandIn, Created: d.index, Index: d.index,
 	}
+	row.ImageData = d.stoppedImageData(s, row)
 	d.Containers = slices.Insert(slices.Clone(d.Containers), i, row)
 	d.forgetStoppedContainer(row)
 	d.addEvent("placed", p.Service, p.Number, p.Node, fmt.Sprintf("port %d: %s", p.Port, p.Reason))

@@ -16,6 +16,8 @@ type StoppedContainer struct {
 	Node   string `json:"node"`
 	Port   int    `json:"port"`
 	Build  uint64 `json:"build"`
+	// ImageData is that of its last row, and passes to the next one on the same node.
+	ImageData string `json:"image_data,omitempty"`
 }
 
 // RestartsSameContainer reports whether the containers of a service start again with their files, as under Docker.
@@ -53,11 +55,22 @@ func (d *draft) rememberStoppedContainer(r Container) {
 	}
 
 	stopped := filter(d.StoppedContainers(sv), func(c StoppedContainer) bool { return c.Number != r.Number })
-	stopped = append(stopped, StoppedContainer{Number: r.Number, Node: r.Node, Port: r.Port, Build: r.Build})
+	stopped = append(stopped, StoppedContainer{Number: r.Number, Node: r.Node, Port: r.Port, Build: r.Build,
+		ImageData: r.ImageData})
 	slices.SortFunc(stopped, func(a, b StoppedContainer) int { return a.Number - b.Number })
 
 	s, _ := d.editService(r.Service) // every row has a service
 	s.KeptStopped = stopped
+}
+
+// stoppedImageData returns the ImageData of the stopped container that a new row starts again, or "".
+func (s *State) stoppedImageData(sv Service, placed Container) string {
+	for _, c := range s.StoppedContainers(sv) {
+		if c.Number == placed.Number && c.Node == placed.Node {
+			return c.ImageData
+		}
+	}
+	return ""
 }
 
 // forgetStoppedContainer drops the record of a container whose number a new row has taken, and all records once the

@@ -71,7 +71,11 @@ func (s replicaSet) planPlacements(p *scheduler) (plan []Action, unplaced fsm.Co
 		}
 
 		next := placementRequest{spec: s.service.Spec, number: number, standIn: standIn}
-		next.near = s.preferredNode(p.view, former, i, number)
+		next.prefer = s.stoppedContainerNode(p.view, former, number)
+		next.near = next.prefer
+		if next.near == "" && i < len(former) {
+			next.near = former[i]
+		}
 
 		withRoom, ok := p.previewNode(s.service)
 		if !ok {

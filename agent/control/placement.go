@@ -137,6 +137,18 @@ func (sr *scheduler) chooseNode(exclude func(nodeService) bool, service string, 
 	return best, best != ""
 }
 
+// chooseNodePreferring is chooseNode, but returns the preferred node if that is allowed. preferred may be "".
+func (sr *scheduler) chooseNodePreferring(preferred string, exclude func(nodeService) bool, service string,
+	role rowRole) (string, bool) {
+	if preferred != "" {
+		allOthers := func(at nodeService) bool { return at.node != preferred || exclude(at) }
+		if node, ok := sr.chooseNode(allOthers, service, role); ok {
+			return node, true
+		}
+	}
+	return sr.chooseNode(exclude, service, role)
+}
+
 func (sr *scheduler) prefers(a, b, service string, fit func(node string) memoryFit) bool {
 	return cmp.Or(
 		cmp.Compare(sr.unfit[nodeService{a, service}], sr.unfit[nodeService{b, service}]),

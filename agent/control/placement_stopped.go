@@ -69,19 +69,23 @@ func (sr *scheduler) portForRow(s replicaSet, number int) int {
 	return c.Port
 }
 
-// preferredNode returns the node for the missing row at an index of freeNumbers, or "" if any will do. former is the
-// result of formerNodes, which is empty once the service has a row.
-func (s replicaSet) preferredNode(v *fsm.State, former []string, index, number int) string {
-	if c, isStopped := s.stoppedContainer(number); isStopped {
-		n, _ := v.Node(c.Node)
-		isFit := schedulable(n) && !n.Impaired && n.Matches(s.service.Spec)
-		if slices.Contains(former, c.Node) || (len(former) == 0 && isFit) {
-			return c.Node
-		}
+// stoppedContainerNode returns the node on which the stopped container of that number can start again, or "". former
+// is the result of formerNodes, which is empty once the service has a row.
+func (s replicaSet) stoppedContainerNode(v *fsm.State, former []string, number int) string {
+	c, isStopped := s.stoppedContainer(number)
+	n, isMember := v.Node(c.Node)
+	if !isStopped || !isMember {
+		return ""
 	}
 
-	if index < len(former) {
-		return former[index]
+	isLost := n.AbandonData || (isDown(n.Status) && !n.Rebooting)
+	if c.ImageData != "" && !isLost {
+		return c.Node
+	}
+
+	isFit := schedulable(n) && !n.Impaired && n.Matches(s.service.Spec)
+	if slices.Contains(former, c.Node) || (len(former) == 0 && isFit) {
+		return c.Node
 	}
 	return ""
 }

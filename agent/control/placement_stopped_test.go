@@ -98,6 +98,40 @@ func TestStoppedContainerOnDrainedNodeIsGivenUp(t *testing.T) {
 	}
 }
 
+func TestStoppedContainerStartsOnItsNodeAmongThoseThatShareVolumes(t *testing.T) {
+	c := newStoppableCluster(t, fsm.SafeDefaultsLevel, 1, func(*appspec.Spec) {})
+	c.apply(fsm.ShareVolumes{Node: "a", With: "b", Shared: true})
+	c.apply(fsm.ShareVolumes{Node: "a", With: "c", Shared: true})
+	want := c.slotsOf("web")
+
+	c.setStopped("web", true)
+	c.deploy(composeSpec("newcomer")) // it takes the node that web has left empty
+	c.setStopped("web", false)
+
+	if got := c.slotsOf("web"); !slices.Equal(got, want) {
+		t.Errorf("containers after stop and start = %v, want %v", got, want)
+	}
+}
+
+func TestStoppedContainerWithImageDataLeavesItsNodeOnlyIfAbandoned(t *testing.T) {
+	for _, abandon := range []bool{false, true} {
+		c := newStoppableCluster(t, fsm.SafeDefaultsLevel, 1, func(*appspec.Spec) {})
+		old := c.s.Rows("web")[0]
+		c.apply(fsm.ReportImageData{Node: old.Node, Service: "web", Number: old.Number, Created: old.Created,
+			Path: "/store"})
+
+		c.setStopped("web", true)
+		c.apply(fsm.DrainNode{ID: old.Node, Deadline: c.now + 1e9, AbandonData: abandon})
+		c.setStopped("web", false)
+
+		rows := c.s.Rows("web")
+		if len(rows) != 1 || (rows[0].Node != old.Node) != abandon || rows[0].HasImageData() == abandon {
+			t.Errorf("abandon = %t: containers = %+v, want one that stays with its data on %s unless abandoned",
+				abandon, rows, old.Node)
+		}
+	}
+}
+
 func TestStoppedContainersAreRememberedOnlyForComposeAtTheirLevel(t *testing.T) {
 	c := newStoppableCluster(t, fsm.SafeDefaultsLevel-1, 1, func(*appspec.Spec) {})
 	c.setStopped("web", true)

@@ -16,6 +16,7 @@ type placementRequest struct {
 	standIn bool   // it may exceed scale.per_node
 	except  string // the node that it is leaving
 	near    string // a node whose volume directory it needs, although no volume record says so
+	prefer  string // the node that it takes if that is allowed, even if another has less load
 }
 
 func (s placementRequest) role() rowRole {
@@ -35,12 +36,13 @@ func (sr *scheduler) nodeFor(s placementRequest) (string, bool) {
 	owner = cmp.Or(owner, s.near)
 	service := s.spec.Name
 	full := func(at nodeService) bool { return !s.standIn && sr.isFullFor(at, s.number) }
-	node, ok := sr.chooseNode(func(at nodeService) bool {
+	isExcluded := func(at nodeService) bool {
 		if at.node == s.except || full(at) {
 			return true
 		}
 		return owner != "" && !sr.view.SameLocation(owner, at.node)
-	}, service, s.role())
+	}
+	node, ok := sr.chooseNodePreferring(s.prefer, isExcluded, service, s.role())
 
 	// Data takes precedence over labels and drains: the container runs there until the data has
 	// moved.
