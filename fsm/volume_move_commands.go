@@ -136,7 +136,10 @@ func (v MoveVolume) abandon(d *draft, r VolumeRecord) error {
 		d.noteReplicaData(r)
 	}
 
-	d.keepStandbyCopies(r.Key)
+	if v.By != "" { // the leader abandons a volume only if other replicas have its data
+		d.keepStandbyCopies(r.Key)
+	}
+
 	d.setOwner(d.editVolume(r.Key), v.To, VolumeNew)
 	reason := r.Key + " continues with what this node has"
 	if r.Node != "" {

@@ -17,7 +17,8 @@ func clusterWithStoredCopy(t *testing.T, level int, missing bool) *State {
 }
 
 func TestStandbyCopyIsKeptIfNothingElseHasItsData(t *testing.T) {
-	abandon := MoveVolume{Key: "db", Seen: 99, To: "n2", Abandon: true}
+	abandon := MoveVolume{Key: "db", Seen: 99, To: "n2", Abandon: true, By: "ann"}
+	beginEmpty := MoveVolume{Key: "db", Seen: 99, To: "n2", Abandon: true}
 	importArchive := ImportVolume{Key: "db", Node: "n2", Epoch: 1, Incoming: "import-1"}
 	inScrub := ReportStandbyDamage{Key: "db", Node: "n2", Reason: "rot"}
 	inRestore := ReportStandbyDamage{Key: "db", Node: "n2", Reason: "rot", InRestore: true}
@@ -27,6 +28,7 @@ func TestStandbyCopyIsKeptIfNothingElseHasItsData(t *testing.T) {
 		missing, want bool
 	}{
 		"abandoned":                    {abandon, true, true},
+		"begun empty by the leader":    {beginEmpty, true, false},
 		"imported over lost data":      {importArchive, true, true},
 		"imported over available data": {importArchive, false, false},
 		"damaged in a restore":         {inRestore, false, true},

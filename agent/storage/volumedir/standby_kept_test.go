@@ -25,7 +25,7 @@ func newClusterWithTwoCopies(t *testing.T) *cluster {
 func (c *cluster) abandonLostData() {
 	c.must(os.RemoveAll(c.n1.Path("data")))
 	c.sync(c.n1)
-	c.apply(fsm.MoveVolume{Key: "data", Seen: c.v.Applied, To: "n1", Abandon: true})
+	c.apply(fsm.MoveVolume{Key: "data", Seen: c.v.Applied, To: "n1", Abandon: true, By: "ann"})
 	c.write(c.n1.Path("data"), "new")
 	c.sync(c.n1)
 }
