@@ -52,8 +52,17 @@ func (r *Runner) halt(ctx context.Context, row *fsm.Container, c Container, cras
 
 	killed := !hasExited(c) || r.wasStoppedForLease(c)
 	isPlanned := row == nil || (row.Desired != fsm.Running && !row.Recovering)
-	r.endRun(c.ID, runEnd{killed: killed && row != nil, well: isPlanned || (hasExitCode(c) && c.ExitCode == 0)})
+	r.endRun(c.ID, runEnd{killed: killed && row != nil, well: isPlanned || r.hasDoneItsWork(*row, c)})
 	return nil
+}
+
+// hasDoneItsWork reports whether a container has exited with code 0, and was not expected to serve. A server's start
+// script may exit with 0 too, if a stale PID file says that the server runs already.
+func (r *Runner) hasDoneItsWork(row fsm.Container, c Container) bool {
+	sv, _ := r.views.View().Service(row.Service)
+	spec := sv.SpecOf(row)
+	mustServe := hasHealthCheck(spec) && !spec.MayComplete()
+	return hasExitCode(c) && c.ExitCode == 0 && !mustServe
 }
 
 // stopRestartable gives a restartable container its stop signal and grace period, and records how its run has ended.

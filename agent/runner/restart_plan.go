@@ -153,11 +153,15 @@ func (record containerRecord) replacementReason(boot string, now time.Time) stri
 
 // hasStartedWell reports whether a run, which is for the row's current generation, has got past its start.
 func hasStartedWell(run containerRun, c Container, row fsm.Container, spec appspec.Spec, now time.Time) bool {
-	mayHaveNoCheck := spec.HealthType() == appspec.HealthImage && spec.Health.Fallback == ""
-	isChecked := spec.HealthType() != appspec.HealthNone && !mayHaveNoCheck
-	if isChecked && !run.Leaderless && row.UnpassedCheck() == "" {
+	if hasHealthCheck(spec) && !run.Leaderless && row.UnpassedCheck() == "" {
 		return row.WasHealthy
 	}
 
 	return row.WasHealthy && !hasExited(c) && now.Sub(run.Started) >= uncheckedStartTime
+}
+
+// hasHealthCheck is false for a spec that leaves the check to its image, which may have none.
+func hasHealthCheck(spec appspec.Spec) bool {
+	mayHaveNoCheck := spec.HealthType() == appspec.HealthImage && spec.Health.Fallback == ""
+	return spec.HealthType() != appspec.HealthNone && !mayHaveNoCheck
 }

@@ -54,7 +54,7 @@ type containerRun struct {
 	Succeeded bool `json:"succeeded,omitempty"`
 	// Ended is set once its exit has been reported and its crash log saved.
 	Ended bool `json:"ended,omitempty"`
-	// EndedWell is set if it was stopped as planned, or exited with code 0 by itself.
+	// EndedWell is set if it was stopped as planned, or has done its work; see Runner.hasDoneItsWork.
 	EndedWell bool `json:"ended_well,omitempty"`
 }
 

@@ -361,6 +361,16 @@ func TestContainerIsReplacedAfterTwoFailedStartsIfItWasKilled(t *testing.T) {
 	})
 }
 
+// A start script may say "already running" for a stale PID file, and exit with 0.
+func TestServerThatExitsWithCodeZeroBeforeItIsHealthyIsReplaced(t *testing.T) {
+	withComposeNode(t, composeSetup{}, func(h *composeNode) {
+		h.restartRow()
+		h.crash(0, 0)
+		h.crash(0, 0)
+		h.wantKeptBecause("2 starts failed after it was killed")
+	})
+}
+
 func TestContainerThatMovesAfterFailedStartsIsKept(t *testing.T) {
 	withComposeNode(t, composeSetup{}, func(h *composeNode) {
 		h.crash(137, 0)
@@ -384,8 +394,11 @@ func TestStartsThatDoNotFailNeverReplaceAContainer(t *testing.T) {
 	}{
 		"it serves before each crash": {run: func(h *composeNode) { h.passCheck(); h.crash(1, time.Minute) }},
 		"it serves before each kill":  {run: func(h *composeNode) { h.passCheck(); h.restartRow() }},
-		"it exits with code 0":        {run: func(h *composeNode) { h.crash(0, time.Minute) }},
+		"it serves before each exit":  {run: func(h *composeNode) { h.passCheck(); h.crash(0, time.Minute) }},
 		"it is stopped":               {run: func(h *composeNode) { h.stopService(); h.startService() }},
+		"it has no check, and exits with code 0": {composeSetup{change: noCheck}, func(h *composeNode) {
+			h.crash(0, time.Minute)
+		}},
 		"it has no check, and works for a while": {composeSetup{change: noCheck}, func(h *composeNode) {
 			h.passCheck()
 			h.advance(2 * time.Minute)
