@@ -123,8 +123,11 @@ func TestWrittenFilesStopWhatReplacesContainers(t *testing.T) {
 	}
 }
 
+// removals each remove web once the file has only db.
+var removals = []string{"down --yes --wait=0", "apply --prune --yes --wait=0", "delete web"}
+
 func TestWrittenFilesStopWhatRemovesServices(t *testing.T) {
-	for _, command := range []string{"down --yes --wait=0", "apply --prune --yes --wait=0"} {
+	for _, command := range removals {
 		t.Run(command, func(t *testing.T) {
 			s := startWritingSite(t)
 			s.write("container/srv/media/a.png")

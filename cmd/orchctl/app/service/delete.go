@@ -11,6 +11,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/app/deployment"
+	"orch/cmd/orchctl/apply"
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/cli/selection"
 	"orch/fsm"
@@ -18,7 +19,7 @@ import (
 
 // Delete returns 'orchctl delete'.
 func (a Commands) Delete() *cobra.Command {
-	var yes bool
+	var yes, discardFiles bool
 	cmd := &cobra.Command{
 		Use: "delete SERVICE…", Short: "Drain and remove services, keeping their volumes", Args: cobra.MinimumNArgs(1),
 		SuggestFor: []string{"rm"},
@@ -32,6 +33,8 @@ such as in a script, it does not ask.`,
 	}
 
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "Do not prompt for confirmation")
+	apply.AddDiscardFilesFlag(cmd, &discardFiles)
+
 	rule := selection.Rule{Args: selection.AllArgs, Changes: true, Destroys: selection.Always}
 	return selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error {
 		if err := a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
@@ -42,6 +45,14 @@ such as in a script, it does not ask.`,
 			return a.reportVariables(ctx, c, args)
 		}); err != nil {
 			return err
+		}
+
+		if !discardFiles { // each service has its own timeout
+			if err := a.WithClient(cmd, func(_ context.Context, c *api.Client) error {
+				return apply.CheckRemoval(cmd.Context(), a.Session, c, args)
+			}); err != nil {
+				return err
+			}
 		}
 
 		if cli.StdinIsTerminal(cmd) { // scripts are not prompted, and do not need --yes
