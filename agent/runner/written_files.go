@@ -219,18 +219,22 @@ func (r *Runner) killOrKeep(ctx context.Context, c Container) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if listErr == nil && len(listing.Paths) == 0 {
+
+	// A container that only may have files must not push out a kept one.
+	var o keepOptions
+	switch {
+	case len(listing.Paths) > 0: // every role reads events, so they do not name files
+		o = keepOptions{reason: "it has written to " + listing.Paths[0].Target}
+	case listErr != nil:
+		r.log.Warn("failed to list the files of a container", "container", c.Name, "reason", listErr)
+		o = keepOptions{reason: "its files could not be listed", unlessOneIsKept: true}
+	case listing.HasDoubtfulFiles:
+		o = keepOptions{reason: "the files that its latest start has written may hold data", unlessOneIsKept: true}
+	default:
 		return r.kill(ctx, c)
 	}
 
-	reason := "its files could not be listed"
-	if len(listing.Paths) > 0 { // every role reads events, so they do not name files
-		reason = "it has written to " + listing.Paths[0].Target
-	} else {
-		r.log.Warn("failed to list the files of a container, keeping it", "container", c.Name, "reason", listErr)
-	}
-
-	_, err := r.keep(ctx, c, keepOptions{reason: reason})
+	_, err := r.keep(ctx, c, o)
 	return err
 }
 

@@ -208,3 +208,57 @@ func TestEveryReplacementKeepsAContainerThatHasWrittenFiles(t *testing.T) {
 		}
 	}
 }
+
+// writeInLaterStart starts the container again, as after a reboot, and writes a file while it starts.
+func (h *writingNode) writeInLaterStart(dir string) {
+	h.advance(time.Hour)
+	h.engine.locked(func() { h.found.Finished, h.found.Started = time.Now(), time.Now() })
+	h.writeAfter(time.Second, dir)
+}
+
+// replace gives acts/1 a new, healthy container with an empty layer, and returns the old one's ID.
+func (h *writingNode) replace() string {
+	id := h.containerID()
+	h.relaunch(1, "n1", h.row(1).Port+1)
+	h.advance(time.Minute)
+
+	if err := os.RemoveAll(filepath.Join(h.layer, "app")); err != nil {
+		h.t.Fatal(err)
+	}
+	h.engine.locked(func() { h.found = engine.FileLocations{Created: time.Now(), Started: time.Now()} })
+	h.becomeHealthy()
+	return id
+}
+
+func TestContainerWhoseLatestStartHasWrittenFilesIsKept(t *testing.T) {
+	withWritingNode(t, sourceMarks, func(h *writingNode) {
+		h.writeAfter(time.Second, "collected")
+		h.becomeHealthy()
+		h.replace()
+		h.wantKept()
+
+		h.writeInLaterStart("data")
+		h.wantListed("")
+		h.wantKept(h.replace())
+	})
+}
+
+func TestOnlyAContainerWithListedFilesPushesOutAKeptOne(t *testing.T) {
+	withWritingNode(t, sourceMarks, func(h *writingNode) {
+		h.becomeHealthy()
+		h.writeAfter(time.Hour, "uploads")
+		withUploads := h.replace()
+
+		h.writeInLaterStart("data")
+		h.replace()
+		h.wantKept(withUploads)
+
+		h.engine.locked(func() { h.cannotCheck = true })
+		h.replace()
+		h.wantKept(withUploads)
+
+		h.engine.locked(func() { h.cannotCheck = false })
+		h.writeAfter(time.Hour, "uploads")
+		h.wantKept(h.replace())
+	})
+}

@@ -39,6 +39,9 @@ type Listing struct {
 
 	Paths     []api.WrittenPath
 	uncovered int // how many of Paths are not covered
+	// HasDoubtfulFiles is set if a file was left out only because the latest start has written it. That start may have
+	// generated the file, or saved older data in it again.
+	HasDoubtfulFiles bool
 }
 
 // isWithin reports whether p is dir or lies below it.
@@ -81,7 +84,11 @@ func (l *Listing) MayList(p string) bool {
 func (l *Listing) Add(f File) error {
 	mount, name := l.locate(f.Path)
 	isMarker := f.Size == 0 && !isUpload(name) // such as a heartbeat
-	if isMarker || l.Starts.wrote(name, f) || !l.MayList(f.Path) {
+	if isMarker || l.Starts.wroteFirst(name, f) || !l.MayList(f.Path) {
+		return nil
+	}
+	if l.Starts.wroteLatest(name, f) {
+		l.HasDoubtfulFiles = true
 		return nil
 	}
 

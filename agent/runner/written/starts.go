@@ -21,24 +21,33 @@ type Starts struct {
 // Start is a start of a container that exists already.
 type Start struct{ Began, Healthy time.Time }
 
-// wrote reports whether one of the starts has written a file. name is relative to its mount.
-func (s Starts) wrote(name string, f File) bool {
-	// Moving, unpacking and copying a file can keep its old time.
-	at := f.Modified
-	if at.Before(s.Created) || at.After(f.Changed) {
-		at = f.Changed
-	}
+// wroteFirst reports whether the first start has written a file. name is relative to its mount.
+func (s Starts) wroteFirst(name string, f File) bool {
+	return !s.writtenAt(f).After(s.FirstHealthy.Add(s.extraTime(name)))
+}
 
-	extra := afterHealthy
-	if s.HasCheck && isUpload(name) { // visitors do not wait for a minute
-		extra = 0
-	}
-	if !at.After(s.FirstHealthy.Add(extra)) {
-		return true
-	}
+// wroteLatest is like wroteFirst for the latest start.
+func (s Starts) wroteLatest(name string, f File) bool {
+	at := s.writtenAt(f)
 
 	// A program changes its database at each start, which would hide all earlier changes.
 	return !isDatabase(name) && slices.ContainsFunc(s.Latest, func(start Start) bool {
-		return !at.Before(start.Began) && !at.After(start.Healthy.Add(extra))
+		return !at.Before(start.Began) && !at.After(start.Healthy.Add(s.extraTime(name)))
 	})
+}
+
+func (s Starts) writtenAt(f File) time.Time {
+	// Moving, unpacking and copying a file can keep its old time.
+	if f.Modified.Before(s.Created) || f.Modified.After(f.Changed) {
+		return f.Changed
+	}
+	return f.Modified
+}
+
+// extraTime returns how long a start may write a file once the container is healthy.
+func (s Starts) extraTime(name string) time.Duration {
+	if s.HasCheck && isUpload(name) { // visitors do not wait for a minute
+		return 0
+	}
+	return afterHealthy
 }
