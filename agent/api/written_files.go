@@ -19,14 +19,16 @@ type WrittenFilesQuery struct {
 	Mounts appspec.UnsavedMounts
 	// Covered are the paths that get another mount; see WrittenPath.Covered.
 	Covered []string
-	Local   bool // only this node's containers
+	// WithKept also lists the kept containers, which a removal of the service deletes.
+	WithKept bool
+	Local    bool // only this node's containers
 }
 
 // DecodeWrittenFilesQuery is the reverse of what Client.WrittenFiles sends.
 func DecodeWrittenFilesQuery(service string, q url.Values) WrittenFilesQuery {
 	return WrittenFilesQuery{
 		Service: service, Mounts: appspec.UnsavedMounts(q.Get("mounts")),
-		Covered: q["covered"], Local: q.Get("local") == "1",
+		Covered: q["covered"], WithKept: q.Get("kept") == "1", Local: q.Get("local") == "1",
 	}
 }
 
@@ -46,6 +48,8 @@ type WrittenPath struct {
 	Target string `json:"target"`
 	// Covered is set if Path is one of the query's.
 	Covered bool `json:"covered,omitempty"`
+	// Kept is set for a container that was replaced, and that 'orchctl cp --previous' reads.
+	Kept bool `json:"kept,omitempty"`
 
 	Files      int       `json:"files"`
 	Newest     string    `json:"newest"`
@@ -56,7 +60,10 @@ type WrittenPath struct {
 // WrittenFiles lists the files that new containers of a service would lack, apart from caches, logs, temporary files
 // and what a start generates.
 func (c *Client) WrittenFiles(ctx context.Context, q WrittenFilesQuery) (files WrittenFiles, err error) {
-	values := url.Values{"mounts": {string(q.Mounts)}, "covered": q.Covered, "local": {queryFlag(q.Local)}}
+	values := url.Values{
+		"mounts": {string(q.Mounts)}, "covered": q.Covered,
+		"kept": {queryFlag(q.WithKept)}, "local": {queryFlag(q.Local)},
+	}
 	path := "/v1/services/" + url.PathEscape(q.Service) + "/written-files?" + values.Encode()
 	err = c.call(ctx, http.MethodGet, path, nil, &files)
 	return files, err

@@ -61,7 +61,7 @@ func revisionOfContainer(sv fsm.Service, c Container) fsm.Revision {
 func (r *Runner) unsavedMountsOf(v *fsm.State, c Container, named appspec.UnsavedMounts) []appspec.UnsavedMount {
 	sv, _ := v.Service(c.Labels[LabelService])
 	hasRun := c.State != stateCreated && c.State != stateRemoving && c.State != stateDead
-	isReplica := rowKeyOf(c).number > 0 && c.Labels[LabelTask] == "" && !c.IsKept()
+	isReplica := rowKeyOf(c).number > 0 && c.Labels[LabelTask] == ""
 	if r.cfg.FileFinder == nil || !hasRun || !isReplica {
 		return nil
 	}
@@ -85,6 +85,11 @@ func (r *Runner) WrittenFiles(ctx context.Context, q api.WrittenFilesQuery) (all
 	}
 
 	v := r.views.View()
+	containers, kept := withoutKept(containers)
+	if q.WithKept {
+		containers = append(containers, planKept(v, kept, time.Now()).stay...)
+	}
+
 	listings := make([]written.Listing, len(containers))
 	errs := make([]error, len(containers))
 
@@ -100,7 +105,7 @@ func (r *Runner) WrittenFiles(ctx context.Context, q api.WrittenFilesQuery) (all
 
 	for i, c := range containers {
 		for _, p := range listings[i].Paths {
-			p.Number = rowKeyOf(c).number
+			p.Number, p.Kept = rowKeyOf(c).number, c.IsKept()
 			all.Paths = append(all.Paths, p)
 		}
 		if errs[i] != nil {
@@ -148,6 +153,9 @@ func (r *Runner) listMounts(ctx context.Context, c Container, found engine.FileL
 		source, isMounted := found.Binds[m.Target]
 		name, inFilesDir := strings.CutPrefix(source, r.cfg.FilesDir+string(filepath.Separator))
 		switch {
+		case inFilesDir && c.IsKept(): // the directory may have made way for that of a new container
+			_, inDir, _ := strings.Cut(name, string(filepath.Separator))
+			err = errors.Join(err, l.Walk(ctx, r.cfg.FilesDir, filepath.Join(r.keptFilesName(c), inDir), m.Target))
 		case inFilesDir:
 			err = errors.Join(err, l.Walk(ctx, r.cfg.FilesDir, name, m.Target))
 		case isMounted: // a volume

@@ -21,7 +21,7 @@ import (
 // writingNode runs acts/1, whose source code at /app was left out. Its layer is a real directory.
 type writingNode struct {
 	*testNode
-	layer string
+	layer, startsDir string
 	// The engine's lock guards the other fields.
 	found       engine.FileLocations
 	hidesLayer  bool
@@ -40,10 +40,10 @@ func withWritingNode(t *testing.T, marks appspec.SpecMarks, f func(h *writingNod
 		spec.Health.StartTimeout = appspec.Duration(10 * time.Minute)
 		h.apply(fsm.PutService{Spec: spec.WithDefaults(), Marks: marks})
 
-		startsDir := h.t.TempDir()
+		h.startsDir, h.filesDir = h.t.TempDir(), h.t.TempDir()
 		h.edit = func(cfg *runner.Config) {
 			cfg.KeptStore, cfg.FileFinder = fakeKeptStore{h.engine}, h
-			cfg.StartsDir, cfg.Interval = startsDir, time.Minute
+			cfg.StartsDir, cfg.Interval = h.startsDir, time.Minute
 		}
 		h.start()
 		h.place(1, "n1", 8000)
@@ -260,5 +260,57 @@ func TestOnlyAContainerWithListedFilesPushesOutAKeptOne(t *testing.T) {
 		h.engine.locked(func() { h.cannotCheck = false })
 		h.writeAfter(time.Hour, "uploads")
 		h.wantKept(h.replace())
+	})
+}
+
+func TestKeptContainerIsListedWithoutWhatItsStartsWrote(t *testing.T) {
+	withWritingNode(t, sourceMarks, func(h *writingNode) {
+		h.becomeHealthy()
+		h.writeAfter(2*time.Minute, "invoices") // within the start timeout, so only the record shows that it counts
+		h.writeInLaterStart("compiled")
+
+		id := h.containerID()
+		if err := os.Chtimes(filepath.Join(h.startsDir, id), time.Time{}, time.Now().Add(-time.Hour)); err != nil {
+			h.t.Fatal(err)
+		}
+		h.relaunch(1, "n1", 8001)
+		h.advance(time.Minute)
+		h.becomeHealthy() // sweeps the records
+		h.wantKept(id)
+
+		for _, withKept := range []bool{false, true} {
+			q := api.WrittenFilesQuery{Service: "acts", WithKept: withKept}
+			files, err := h.runner.WrittenFiles(h.t.Context(), q)
+			kept := slices.DeleteFunc(files.Paths, func(p api.WrittenPath) bool { return !p.Kept })
+			hasInvoices := len(kept) == 1 && kept[0].Path == "/app/invoices"
+			if err != nil || hasInvoices != withKept {
+				h.t.Errorf("WithKept = %t: kept paths = %+v, %v; want the invoices only with it", withKept, kept, err)
+			}
+		}
+	})
+}
+
+func TestCopyOfAKeptContainerIsListedAfterItHasMoved(t *testing.T) {
+	withWritingNode(t, sourceMarks, func(h *writingNode) {
+		h.becomeHealthy()
+		h.writeAfter(time.Hour, "uploads")
+		mounted := filepath.Join(h.filesDir, h.containerName(1), "bundle-0")
+		h.relaunch(1, "n1", 8001)
+		h.advance(time.Minute)
+
+		kept, err := h.runner.KeptContainers(h.t.Context(), "acts")
+		if err != nil || len(kept) != 1 {
+			h.t.Fatalf("kept containers = %v, %v; want one", kept, err)
+		}
+		moved := filepath.Join(h.filesDir, kept[0].Name, "bundle-0")
+		if err := os.CopyFS(moved, os.DirFS(filepath.Join(h.layer, "app"))); err != nil {
+			h.t.Fatal(err)
+		}
+		h.engine.locked(func() { h.found.Binds = map[string]string{"/app": mounted} })
+
+		files, err := h.runner.WrittenFiles(h.t.Context(), api.WrittenFilesQuery{Service: "acts", WithKept: true})
+		if err != nil || len(files.Paths) != 1 || !files.Paths[0].Kept {
+			h.t.Errorf("files = %+v, %v; want the uploads of the kept container", files, err)
+		}
 	})
 }

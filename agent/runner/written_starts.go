@@ -125,7 +125,7 @@ func (r *Runner) observeStart(
 			return estimateHealthy(started, row, sv.SpecOf(row))
 		})
 		if err == nil || ctx.Err() != nil {
-			r.sweepStartRecords(snap)
+			r.sweepStartRecords(ctx, snap.now)
 			return
 		}
 
@@ -195,12 +195,19 @@ func (r *Runner) readStartRecord(id string) (record startRecord) {
 }
 
 // sweepStartRecords removes the records of containers that are gone. One that is left goes with the next sweep.
-func (r *Runner) sweepStartRecords(snap passSnapshot) {
+// A kept container still needs its record, and the snapshot of a pass lacks such containers.
+func (r *Runner) sweepStartRecords(ctx context.Context, now time.Time) {
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+
+	containers, err := r.engine.List(ctx, r.nodeLabels())
+	if err != nil {
+		return
+	}
+
 	exists := map[string]bool{}
-	for _, containers := range snap.present {
-		for _, c := range containers {
-			exists[c.ID] = true
-		}
+	for _, c := range containers {
+		exists[c.ID] = true
 	}
 
 	entries, _ := os.ReadDir(r.cfg.StartsDir)
@@ -208,7 +215,7 @@ func (r *Runner) sweepStartRecords(snap passSnapshot) {
 		if exists[e.Name()] {
 			continue
 		}
-		if info, err := e.Info(); err == nil && snap.now.Sub(info.ModTime()) > newRecordAge {
+		if info, err := e.Info(); err == nil && now.Sub(info.ModTime()) > newRecordAge {
 			_ = os.Remove(filepath.Join(r.cfg.StartsDir, e.Name()))
 		}
 	}

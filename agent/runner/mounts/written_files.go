@@ -53,7 +53,7 @@ func (l WrittenFilesLister) WrittenFiles(ctx context.Context, q api.WrittenFiles
 		all.Paths = append(all.Paths, files.Paths...)
 		all.Unchecked = append(all.Unchecked, files.Unchecked...)
 	}
-	slices.SortFunc(all.Paths, func(a, b api.WrittenPath) int {
+	slices.SortStableFunc(all.Paths, func(a, b api.WrittenPath) int {
 		return cmp.Or(cmp.Compare(a.Path, b.Path), cmp.Compare(a.Number, b.Number))
 	})
 	return all
@@ -83,6 +83,13 @@ func (l WrittenFilesLister) listOn(
 // nodesToCheck returns the nodes that have containers of a service, or none if there is nothing to check.
 func nodesToCheck(v *fsm.State, q api.WrittenFilesQuery) (nodes []string) {
 	sv, _ := v.Service(q.Service)
+	if sv.Removing || sv.Spec.RunOnce || v.IsPreview(sv.Spec.Project) {
+		return nil
+	}
+	if q.WithKept {
+		return nodesThatMayKeep(v, sv)
+	}
+
 	hasMounts := q.Mounts != "" || sv.Newest().Marks.UnsavedMounts != ""
 	for _, row := range v.Rows(q.Service) {
 		nodes = append(nodes, row.Node)
@@ -97,4 +104,19 @@ func nodesToCheck(v *fsm.State, q api.WrittenFilesQuery) (nodes []string) {
 	}
 	slices.Sort(nodes)
 	return slices.Compact(nodes)
+}
+
+// nodesThatMayKeep returns all nodes, because the state does not say which of them keep a container. It returns
+// none if no revision of the service has a mount to check.
+func nodesThatMayKeep(v *fsm.State, sv fsm.Service) (nodes []string) {
+	if !slices.ContainsFunc(sv.Revisions, func(r fsm.Revision) bool { return r.Marks.UnsavedMounts != "" }) {
+		return nil
+	}
+
+	for _, n := range v.Nodes {
+		if n.Status != fsm.NodeLeft {
+			nodes = append(nodes, n.ID)
+		}
+	}
+	return nodes
 }

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -21,7 +22,7 @@ import (
 
 // A source mount that is left out, and a writable copy, keep nothing. So a command that replaces containers first
 // asks what they have written there. If that stays unknown it goes on, because a fix must not wait for a broken node,
-// and each node keeps a container that has such files.
+// and each node keeps a container that has such files. A removal keeps no container, so it stops in that case too.
 
 // AddDiscardFilesFlag defines --discard-files.
 func AddDiscardFilesFlag(cmd *cobra.Command, discard *bool) {
@@ -42,6 +43,13 @@ type writtenPath struct {
 	isRemoved bool
 }
 
+// Losses are the result of checking the containers of some services.
+type Losses struct {
+	Files WrittenFiles
+	// Unchecked says which containers or nodes may have further files, and why that is unknown.
+	Unchecked []string
+}
+
 // containerFate is what a command does to the containers of a service.
 type containerFate int
 
@@ -52,13 +60,20 @@ const (
 
 // FindWrittenFiles asks what the containers of services have written. It warns of those that it cannot check.
 func FindWrittenFiles(ctx context.Context, s *cli.Session, c *api.Client, services []string) (WrittenFiles, error) {
-	return findWrittenFiles(ctx, s, c, services, fateReplaced, findProjectDirectory())
+	losses, err := FindLosses(ctx, c, services, s.Timeout)
+	losses.warnOfUnchecked(s)
+	return losses.Files, err
 }
 
-// CheckRemoval refuses to remove services whose containers have files that would be lost.
+// FindLosses checks services whose containers would be replaced. Each has its own timeout.
+func FindLosses(ctx context.Context, c *api.Client, services []string, timeout time.Duration) (Losses, error) {
+	return lossFinder{c, timeout, findProjectDirectory()}.find(ctx, services, fateReplaced)
+}
+
+// CheckRemoval refuses to remove services whose containers have files that would be lost, or may have.
 func CheckRemoval(ctx context.Context, s *cli.Session, c *api.Client, services []string) error {
-	files, err := findWrittenFiles(ctx, s, c, services, fateRemoved, findProjectDirectory())
-	return cmp.Or(err, files.Refusal())
+	losses, err := lossFinder{c, s.Timeout, findProjectDirectory()}.find(ctx, services, fateRemoved)
+	return cmp.Or(err, losses.refusal())
 }
 
 // findProjectDirectory returns the directory of the Compose file that apply would read, or else the current one.
@@ -82,54 +97,58 @@ func relativeDirectory(dir string) string {
 	return relative
 }
 
-func findWrittenFiles(
-	ctx context.Context, s *cli.Session, c *api.Client, services []string, fate containerFate, project string,
-) (WrittenFiles, error) {
-	var all WrittenFiles
-	for _, service := range services {
-		found, err := queryWrittenFiles(ctx, s, c, api.WrittenFilesQuery{Service: service}, fate, project)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, found...)
-	}
-	return all, nil
-}
-
 // Only returns the files of the services for which keep is true.
 func (w WrittenFiles) Only(keep func(service string) bool) WrittenFiles {
 	return slices.DeleteFunc(slices.Clone(w), func(p writtenPath) bool { return !keep(p.service) })
 }
 
-func queryWrittenFiles(
-	ctx context.Context, s *cli.Session, c *api.Client, q api.WrittenFilesQuery, fate containerFate, project string,
-) (WrittenFiles, error) {
-	requestCtx, cancel := context.WithTimeout(ctx, s.Timeout)
+// lossFinder asks the cluster what containers have written.
+type lossFinder struct {
+	client  *api.Client
+	timeout time.Duration // of each request
+	project string        // see writtenPath
+}
+
+func (f lossFinder) find(ctx context.Context, services []string, fate containerFate) (all Losses, err error) {
+	for _, service := range services {
+		found, err := f.query(ctx, api.WrittenFilesQuery{Service: service}, fate)
+		if err != nil {
+			return Losses{}, err
+		}
+		all.Files = append(all.Files, found.Files...)
+		all.Unchecked = append(all.Unchecked, found.Unchecked...)
+	}
+	return all, nil
+}
+
+func (f lossFinder) query(ctx context.Context, q api.WrittenFilesQuery, fate containerFate) (Losses, error) {
+	ctx, cancel := context.WithTimeout(ctx, f.timeout)
 	defer cancel()
 
-	files, err := c.WrittenFiles(requestCtx, q)
+	q.WithKept = fate == fateRemoved
+	files, err := f.client.WrittenFiles(ctx, q)
 	isLeftToCommand := errors.Is(err, fsm.ErrNoSuchService) || errors.Is(err, api.ErrForbidden)
 	if isLeftToCommand || errors.Is(err, api.ErrNoRoute) { // a node of 1.0.0 lacks the route
-		return nil, nil
+		return Losses{}, nil
 	}
 	if err != nil {
-		return nil, err
+		return Losses{}, err
 	}
 
-	remedy := ""
-	if fate == fateReplaced {
-		remedy = "; its node keeps a container that has any for 7 days, for 'orchctl cp --previous'"
-	}
-	for _, reason := range files.Unchecked {
-		cli.PrintLine(s.Stderr, "warning: cannot check for files that would be lost in %s%s", reason, remedy)
-	}
-
-	found := make(WrittenFiles, len(files.Paths))
-	for i, p := range files.Paths {
-		found[i] = writtenPath{WrittenPath: p, service: q.Service, nameInFile: q.Service,
-			project: project, isRemoved: fate == fateRemoved}
+	found := Losses{Unchecked: files.Unchecked}
+	for _, p := range files.Paths {
+		found.Files = append(found.Files, writtenPath{WrittenPath: p, service: q.Service, nameInFile: q.Service,
+			project: f.project, isRemoved: fate == fateRemoved})
 	}
 	return found, nil
+}
+
+// warnOfUnchecked is for a command that replaces containers, and so goes on.
+func (l Losses) warnOfUnchecked(s *cli.Session) {
+	for _, reason := range l.Unchecked {
+		cli.PrintLine(s.Stderr, "warning: cannot check for files that would be lost in %s; "+
+			"its node keeps a container that has any for 7 days, for 'orchctl cp --previous'", reason)
+	}
 }
 
 // checkWrittenFiles refuses to replace or prune containers whose files would be lost. A dry run only warns.
@@ -146,8 +165,8 @@ func (a *applier) checkWrittenFiles(c change) error {
 		}
 	}
 
-	project := relativeDirectory(c.file.binds.Directory)
-	lost, err := findWrittenFiles(a.ctx, a.Session, a.client, pruned, fateRemoved, project)
+	finder := lossFinder{a.client, a.Timeout, relativeDirectory(c.file.binds.Directory)}
+	lost, err := finder.find(a.ctx, pruned, fateRemoved)
 	if err != nil {
 		return err
 	}
@@ -157,18 +176,18 @@ func (a *applier) checkWrittenFiles(c change) error {
 			continue
 		}
 
-		found, err := a.findLostFiles(c, spec, project)
+		found, err := a.findLostFiles(c, spec, finder)
 		if err != nil {
 			return err
 		}
-		lost = append(lost, found...)
+		lost.Files = append(lost.Files, found...)
 	}
 
-	if a.dry && len(lost) > 0 {
+	if a.dry && !lost.isEmpty() {
 		a.dataWarnings.WriteString("warning: apply will stop, because " + lost.explain() + "\n")
 		return nil
 	}
-	return lost.Refusal()
+	return lost.refusal()
 }
 
 // mayReplaceContainers includes the containers that have no row, because they are stopped or have failed.
@@ -183,12 +202,14 @@ func (a *applier) mayReplaceContainers(r Result) bool {
 }
 
 // findLostFiles returns the files of one service that no mount of its new spec covers.
-func (a *applier) findLostFiles(c change, spec appspec.Spec, project string) (lost WrittenFiles, err error) {
+func (a *applier) findLostFiles(c change, spec appspec.Spec, finder lossFinder) (lost WrittenFiles, err error) {
 	q := api.WrittenFilesQuery{Service: spec.Name, Mounts: spec.Source.Marks.UnsavedMounts}
 	q.Covered = coveredPaths(c.file, spec)
 
-	found, err := queryWrittenFiles(a.ctx, a.Session, a.client, q, fateReplaced, project)
-	for _, p := range found {
+	found, err := finder.query(a.ctx, q, fateReplaced)
+	found.warnOfUnchecked(a.Session)
+
+	for _, p := range found.Files {
 		p.nameInFile = spec.NameInFile()
 		isReplacedByParent := !isUnsaved(spec, p.Target) &&
 			slices.ContainsFunc(q.Covered, func(dir string) bool { return isWithin(dir, p.Target) })

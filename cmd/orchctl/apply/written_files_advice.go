@@ -29,11 +29,33 @@ var (
 const walSuffix = "-wal"
 
 // Refusal returns the error of a command that would lose the files, or nil if there are none.
-func (w WrittenFiles) Refusal() error {
-	if len(w) == 0 {
+func (w WrittenFiles) Refusal() error { return Losses{Files: w}.refusal() }
+
+func (l Losses) isEmpty() bool { return len(l.Files) == 0 && len(l.Unchecked) == 0 }
+
+// refusal is the error of a removal, which does not go on if anything is unchecked.
+func (l Losses) refusal() error {
+	if l.isEmpty() {
 		return nil
 	}
-	return errors.New("no service was changed, because " + w.explain())
+	return errors.New("no service was changed, because " + l.explain())
+}
+
+func (l Losses) explain() string {
+	if len(l.Unchecked) == 0 {
+		return l.Files.explain()
+	}
+
+	text := "a removal keeps no container, and these cannot be checked for files that would be lost:\n"
+	for _, reason := range l.Unchecked {
+		text += "    " + displayPath(reason) + "\n"
+	}
+	text += "Try again when they can be checked. To lose any such files, pass --discard-files"
+
+	if len(l.Files) > 0 {
+		text += "\nIn addition, " + l.Files.explain()
+	}
+	return text
 }
 
 // explain lists the files, and says how to keep them.
@@ -43,8 +65,8 @@ func (w WrittenFiles) explain() string {
 		found = append(found, p.describe())
 
 		apart := ""
-		if w.overlapsEarlierContainer(p.container()) {
-			apart = fmt.Sprintf("./%s-%d-files", p.service, p.Number)
+		if w.overlapsEarlierContainer(p.containerLabel()) {
+			apart = p.separateDirectory()
 			toMerge = appendNew(toMerge, shellWord(p.fromCurrentDirectory(apart)))
 		}
 		if database, isLog := p.databaseOfLog(); isLog {
@@ -87,9 +109,9 @@ func (w WrittenFiles) explain() string {
 
 // overlapsEarlierContainer reports whether the copies from a container could overwrite those from one before it.
 func (w WrittenFiles) overlapsEarlierContainer(container string) bool {
-	first := slices.IndexFunc(w, func(p writtenPath) bool { return p.container() == container })
+	first := slices.IndexFunc(w, func(p writtenPath) bool { return p.containerLabel() == container })
 	return slices.ContainsFunc(w[first:], func(p writtenPath) bool {
-		return p.container() == container && slices.ContainsFunc(w[:first], p.overlaps)
+		return p.containerLabel() == container && slices.ContainsFunc(w[:first], p.overlaps)
 	})
 }
 
@@ -127,16 +149,32 @@ func (p writtenPath) canBeVolume() bool {
 
 func (p writtenPath) container() string { return fmt.Sprintf("%s/%d", p.service, p.Number) }
 
+// containerLabel tells a kept container from the current one of its replica.
+func (p writtenPath) containerLabel() string {
+	if p.Kept {
+		return p.container() + " (previous)"
+	}
+	return p.container()
+}
+
+// separateDirectory returns where the copies of a container overwrite no others.
+func (p writtenPath) separateDirectory() string {
+	if p.Kept {
+		return fmt.Sprintf("./%s-%d-previous-files", p.service, p.Number)
+	}
+	return fmt.Sprintf("./%s-%d-files", p.service, p.Number)
+}
+
 func (p writtenPath) describe() string {
 	if p.Files == 1 {
-		return fmt.Sprintf("%s: %s", p.container(), displayPath(p.Newest))
+		return fmt.Sprintf("%s: %s", p.containerLabel(), displayPath(p.Newest))
 	}
 
 	count := cli.Plural(p.Files, "file")
 	if p.Files >= api.MaxWrittenFiles {
 		count = "at least " + count
 	}
-	return fmt.Sprintf("%s: %s in %s, such as %s", p.container(), count, displayPath(p.Path),
+	return fmt.Sprintf("%s: %s in %s, such as %s", p.containerLabel(), count, displayPath(p.Path),
 		displayPath(strings.TrimPrefix(p.Newest, p.Path+"/")))
 }
 
@@ -167,7 +205,12 @@ func (p writtenPath) copyCommand(apart string) string {
 		from += "/."
 	}
 
-	command := fmt.Sprintf("orchctl cp %s %s", shellWord(from), shellWord(p.fromCurrentDirectory(to)))
+	cp := "orchctl cp"
+	if p.Kept {
+		cp += " --previous"
+	}
+
+	command := fmt.Sprintf("%s %s %s", cp, shellWord(from), shellWord(p.fromCurrentDirectory(to)))
 	if parent := to[:max(0, strings.LastIndex(to, "/"))]; len(parent) > len(p.Source) || apart != "" {
 		return fmt.Sprintf("mkdir -p %s && %s", shellWord(p.fromCurrentDirectory(parent)), command)
 	}

@@ -22,8 +22,10 @@ import (
 type writingSite struct {
 	*clitest.VolumeCluster
 	t *testing.T
-	// others are written by further containers.
-	others []api.WrittenPath
+	// others are written by further containers, and kept by those that were replaced.
+	others, kept []api.WrittenPath
+	// isN2Down makes that node refuse connections. Otherwise only n1 has files.
+	isN2Down bool
 }
 
 const siteMount = "'./site:/srv'"
@@ -32,8 +34,7 @@ func startWritingSite(t *testing.T) *writingSite {
 	s := &writingSite{t: t}
 	s.VolumeCluster = serveWithBundles(t, func(b *server.Backend) {
 		b.WrittenFiles = mounts.WrittenFilesLister{
-			Self: "n1", View: b.State.View, ListLocal: s.list,
-			Client: func(string) (*api.Client, error) { return nil, errors.New("connection refused") },
+			Self: "n1", View: b.State.View, ListLocal: s.list, Client: s.connect,
 		}
 	})
 
@@ -43,6 +44,16 @@ func startWritingSite(t *testing.T) *writingSite {
 	clitest.MustRun(t, "apply")
 	s.Start("web", 1, "n1")
 	return s
+}
+
+func (s *writingSite) connect(node string) (*api.Client, error) {
+	if node == "n2" && s.isN2Down {
+		return nil, errors.New("connection refused")
+	}
+
+	c := api.NewClient("./"+node+".sock", nil)
+	s.t.Cleanup(func() { c.Close() })
+	return c, nil
 }
 
 func (s *writingSite) list(ctx context.Context, q api.WrittenFilesQuery) (api.WrittenFiles, error) {
@@ -55,6 +66,9 @@ func (s *writingSite) list(ctx context.Context, q api.WrittenFilesQuery) (api.Wr
 
 	for i := range l.Paths {
 		l.Paths[i].Number = 1
+	}
+	if q.WithKept {
+		l.Paths = append(l.Paths, s.kept...)
 	}
 	return api.WrittenFiles{Paths: append(l.Paths, s.others...)}, nil
 }
@@ -151,14 +165,36 @@ func TestWrittenFilesStopWhatRemovesServices(t *testing.T) {
 	}
 }
 
-func TestNodeThatDoesNotRespondStopsNoRemoval(t *testing.T) {
-	s := startWritingSite(t)
-	s.Start("web", 2, "n2")
+func TestNodeThatDoesNotRespondStopsARemoval(t *testing.T) {
+	for _, command := range removals {
+		t.Run(command, func(t *testing.T) {
+			s := startWritingSite(t)
+			s.isN2Down = true // it has no row, but may keep a container
+			clitest.WriteTestFile(t, "compose.yaml", "name: shop\nservices: {db: {image: 'db:1'}}")
 
-	out := clitest.MustRun(t, "down", "--yes", "--wait=0")
-	if !strings.Contains(out, "web on n2: connection refused") || strings.Contains(out, "--previous") {
-		t.Errorf("want a warning that promises no kept container:\n%s", out)
+			err := s.wantRefusal(strings.Fields(command)...)
+			clitest.WantError(t, err, "web on n2: connection refused")
+			if strings.Contains(err.Error(), "db on") {
+				t.Errorf("err = %v, want no check of a service without such mounts", err)
+			}
+			clitest.MustRun(t, strings.Fields(command+" --discard-files")...)
+		})
 	}
+}
+
+func TestFilesOfAKeptContainerStopOnlyARemoval(t *testing.T) {
+	s := startWritingSite(t)
+	s.kept = []api.WrittenPath{{
+		Number: 1, Kept: true, Path: "/srv/media", Newest: "/srv/media/a.png", Files: 1,
+		Source: "./site", Target: "/srv",
+	}}
+	clitest.MustRun(t, "restart", "web")
+	clitest.WantError(t, s.wantRefusal("delete", "web"), "web/1 (previous): /srv/media/a.png",
+		"orchctl cp --previous web/1:/srv/media/. ./site/media ")
+
+	s.write("container/srv/media/a.png")
+	clitest.WantError(t, s.wantRefusal("delete", "web"), "orchctl cp web/1:/srv/media/. ./site/media ",
+		"orchctl cp --previous web/1:/srv/media/. ./web-1-previous-files/srv/media ")
 }
 
 func TestAdviceKeepsTheFilesOfReplicasApart(t *testing.T) {
@@ -298,6 +334,7 @@ func TestVolumeOverTheCopyOfASingleFileSaysHowToAddIt(t *testing.T) {
 func TestNodeThatDoesNotRespondStopsNoUpdate(t *testing.T) {
 	s := startWritingSite(t)
 	s.Start("web", 2, "n2")
+	s.isN2Down = true
 	s.writeFile(2, siteMount)
 	clitest.WantText(t, clitest.MustRun(t, "apply", "--yes"), "web on n2: connection refused", "cp --previous")
 
