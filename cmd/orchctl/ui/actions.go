@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/apply"
 	"orch/fsm"
 )
 
@@ -104,6 +105,7 @@ type preview struct {
 	request  actionRequest
 	revision uint64   // of the service when the preview was made; 0 if unknown
 	args     []string // of orchctl
+	replaces []string // the services whose written files must be checked
 	send     sendFunc
 	accepted string           // the message after send has succeeded
 	rollback *startedRollback // set by send
@@ -154,9 +156,11 @@ func (s *Server) previewAction(w http.ResponseWriter, r *http.Request) {
 	var p *preview
 	err := readJSON(w, r, &request)
 	if err == nil {
-		err = s.monitor.read(ctx, func(ctx context.Context, s state) (err error) {
-			p, err = newPreview(ctx, s, request)
-			return err
+		err = s.monitor.read(ctx, func(ctx context.Context, current state) (err error) {
+			if p, err = newPreview(ctx, current, request); err != nil {
+				return err
+			}
+			return s.checkWrittenFiles(ctx, current.node.client, p)
 		})
 	}
 	if err != nil {
@@ -167,6 +171,27 @@ func (s *Server) previewAction(w http.ResponseWriter, r *http.Request) {
 	p.Command = s.commandLine(p.args)
 	p.ID = s.previews.add(p)
 	writeJSON(w, http.StatusOK, p)
+}
+
+// checkWrittenFiles refuses an action, as its command does, if the containers that it replaces have written files.
+func (s *Server) checkWrittenFiles(ctx context.Context, c *api.Client, p *preview) error {
+	if len(p.replaces) == 0 {
+		return nil
+	}
+
+	losses, err := apply.FindLosses(ctx, c, p.replaces, s.cfg.Timeout)
+	if err != nil {
+		return err
+	}
+	if refusal := losses.Files.Refusal(); refusal != nil {
+		return errorf("bad_request", "%v\nThe command for this action is: %s", refusal, s.commandLine(p.args))
+	}
+
+	for _, reason := range losses.Unchecked {
+		p.warn("Cannot check for files that would be lost in %s. Its node keeps a container that has any for 7 days.",
+			reason)
+	}
+	return nil
 }
 
 func (s *Server) runAction(w http.ResponseWriter, r *http.Request) {

@@ -132,3 +132,23 @@ func TestShellJoinQuotes(t *testing.T) {
 		t.Errorf("shellJoin = %q, want %q", got, want)
 	}
 }
+
+func TestWrittenFilesStopActionsThatReplaceContainers(t *testing.T) {
+	withCluster(t, fsm.RoleDeploy, func(t *testing.T, c *testCluster) {
+		c.deployShop(1, 2)
+		const variable = `","project":"shop","variable":"A","services":["cart"]}`
+		const setVariable, unsetVariable = `{"action":"env-set` + variable, `{"action":"env-unset` + variable
+
+		c.written.Store(&api.WrittenFiles{Unchecked: []string{"web on n2: the node is down"}})
+		c.expect("would be lost in web on n2", "POST /api/preview", restartWeb)
+		c.expect("200 OK", "POST /api/preview", restartWeb)
+
+		c.written.Store(&api.WrittenFiles{Paths: []api.WrittenPath{
+			{Number: 1, Path: "/app/media", Newest: "/app/media/a.png", Files: 1, Source: ".", Target: "/app"},
+		}})
+		c.expect("orchctl cp web/1:/app/media/. ./media", "POST /api/preview", restartWeb)
+		c.expect("no service was changed", "POST /api/preview", setVariable)
+		c.expect("200 OK", "POST /api/preview", unsetVariable) // it is not set, so nothing is replaced
+		c.expect("200 OK", "POST /api/preview", `{"action":"rollback","service":"web","revision":1}`)
+	})
+}

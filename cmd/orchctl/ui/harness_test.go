@@ -68,7 +68,8 @@ type testCluster struct {
 	browser  *http.Client
 	role     fsm.Role
 	applying sync.Mutex
-	requests atomic.Int64 // to all nodes
+	requests atomic.Int64                     // to all nodes
+	written  atomic.Pointer[api.WrittenFiles] // by the containers of every service
 }
 
 type testNode struct {
@@ -79,6 +80,7 @@ type testNode struct {
 	server.LogReader
 	server.LogSearcher
 	server.ImageResolver
+	server.KeyManager
 
 	number   int
 	listener *pipeListener
@@ -100,8 +102,11 @@ func startCluster(t testing.TB, role fsm.Role) *testCluster {
 		n, ip := &testNode{testCluster: c, number: i, listener: newPipeListener()}, fmt.Sprint("127.0.0.", i)
 		c.nodes, byAddr[ip+":1"] = append(c.nodes, n), n
 		c.commit(fsm.PutNode{Node: fsm.Node{ID: n.Report().Node, Addr: ip, APIAddr: ip + ":1", RaftAddr: ip + ":2"}})
-		srv := server.New(server.Backend{State: n, Proposer: n, Nodes: n, Status: n, Logs: n, LogSearch: n, ImageResolver: n},
-			slog.New(slog.DiscardHandler), server.WithIdentify(n.identify))
+		backend := server.Backend{
+			State: n, Proposer: n, Nodes: n, Status: n, Logs: n, LogSearch: n, ImageResolver: n,
+			Keys: n, Unsealer: n, WrittenFiles: n,
+		}
+		srv := server.New(backend, slog.New(slog.DiscardHandler), server.WithIdentify(n.identify))
 		running.Go(func() { srv.Run(t.Context(), n.listener) })
 	}
 	c.apply("web", 1)
@@ -210,6 +215,16 @@ func (n *testNode) Propose(_ context.Context, c fsm.Command) (any, error) { retu
 
 func (n *testNode) Image(context.Context, appspec.Spec, string) (api.ResolvedImage, error) {
 	return api.ResolvedImage{}, nil
+}
+
+func (n *testNode) Seal(s appspec.Spec) (appspec.Spec, error)   { return s, nil }
+func (n *testNode) Unseal(s appspec.Spec) (appspec.Spec, error) { return s, nil }
+
+func (n *testNode) WrittenFiles(context.Context, api.WrittenFilesQuery) api.WrittenFiles {
+	if files := n.written.Load(); files != nil {
+		return *files
+	}
+	return api.WrittenFiles{}
 }
 
 func (n *testNode) DrainNode(_ context.Context, id string, within time.Duration, by string) error {

@@ -96,6 +96,7 @@ func (p *preview) planRestart(_ context.Context, s state) error {
 
 	p.effect("The service keeps its image, even if the tag now points to another.")
 	p.Title, p.args = "Restart "+sv.Name, []string{"restart", sv.Name}
+	p.replaces = []string{sv.Name}
 
 	p.send = func(ctx context.Context, c *api.Client) error {
 		r, err := c.RestartService(ctx, sv.Name, "restart by hand")

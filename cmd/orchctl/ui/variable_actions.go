@@ -61,6 +61,9 @@ func (p *preview) planVariable(ctx context.Context, s state, verb string,
 	p.warnOfPresentValues(variables)
 	for _, change := range changes {
 		p.describeEnvChange(s, change)
+		if change.Changed || p.needsValue { // the dry run lacks the value
+			p.replaces = append(p.replaces, change.Service)
+		}
 	}
 	p.args = []string{"env", verb, name, "--service", strings.Join(request.Services, ","), "-p", project}
 	p.send = withProjectLock(project, func(ctx context.Context, c *api.Client) error {
