@@ -58,7 +58,9 @@ func TestWhatApplicationsWriteWhileTheyRunIsNotListed(t *testing.T) {
 			storage/app/livewire-tmp/a.png .config/psysh/manual .phpunit.result.cache var/cache/prod/a.php error_log`,
 		"Node": `node_modules/.cache/a node_modules/x/uploads/a.js .next/static/media/font.woff2 .npm/_logs/1.txt
 			dist/main.js build/static/media/logo.svg tsconfig.tsbuildinfo .eslintcache npm-debug.log combined.log.1.gz
-			.pm2/dump.pm2 .0123abcd-audit.json package-lock.json core.17`,
+			.pm2/dump.pm2 .0123abcd-audit.json package-lock.json core.17 dist/files/files.service.js`,
+		"data directory": `data/cache/a data/tmp/a data/logs/out.txt data/app.log data/app.pid files/__pycache__/a.pyc`,
+		"Phoenix":        `deps/plug/mix.exs _build/prod/lib/shop/shop.app`,
 	} {
 		l := newListing()
 		for name := range strings.FieldsSeq(names) {
@@ -87,6 +89,10 @@ func TestDataAreListedByTheDirectoryToMount(t *testing.T) {
 		"orders.json":                      "orders.json",
 		"src/orders.json":                  "src/orders.json",
 		"public/a.png":                     "public/a.png",
+		"public/images/vendor/12/logo.png": "public/images/vendor",
+		"data/sessions/sessions.db":        "data",
+		"data/audit_logs/2027.json":        "data",
+		"files/builds/1.zip":               "files",
 		"dist/shop.sqlite":                 "dist/shop.sqlite",
 	} {
 		l := newListing()

@@ -14,12 +14,12 @@ var (
 	temporaryDirRE = regexp.MustCompile(`(?i)^((.*[-_.])?caches?|(.+[-_.])?te?mp|__pycache__|node_modules|purifier)$`)
 	// disposableDirRE matches dependencies, logs and the working directories of frameworks and tools.
 	disposableDirRE = regexp.MustCompile(`(?i)^(` +
-		`vendor|bower_components|\.?venv|site-packages|.*\.egg-info|_build|deps|` +
+		`bower_components|\.?venv|site-packages|.*\.egg-info|_build|` +
 		`(.*[-_.])?logs?|pids|sockets|sessions?|flask_session|templates_c|debugbar|clockwork|coverage|htmlcov|` +
 		`\.(git|.*cache|next|nuxt|output|svelte-kit|astro|angular|turbo|vite|swc|nyc_output|gunicorn)|` +
 		`\.(npm|yarn|pnpm-store|pm2|bun|deno|bundle|gem|composer|gradle|m2|cargo|ipython))$`)
-	// disposablePathRE matches such directories that only their parent identifies.
-	disposablePathRE = regexp.MustCompile(`(^|/)(storage/(framework|pail)|var/share/\w+/pools|` +
+	// disposablePathRE matches such directories that only their place identifies.
+	disposablePathRE = regexp.MustCompile(`^(vendor|deps)$|(^|/)(storage/(framework|pail)|var/share/\w+/pools|` +
 		`static/(admin|rest_framework)|\.config/(psysh|configstore|matplotlib|nextjs-nodejs))$`)
 	// outputDirRE matches the directories that a build fills. Programs also put uploads and databases there.
 	outputDirRE = regexp.MustCompile(`(?i)^(dist|builds?|target|obj|packs|vite(-dev|-ssr)?|webpack_bundles|` +
@@ -44,6 +44,9 @@ var (
 	mediaDirRE   = regexp.MustCompile(`(?i)^media([-_]?(files|root))?$`)
 	assetDirRE   = regexp.MustCompile(`(?i)^(static|assets)$`)
 	dataDirRE    = regexp.MustCompile(`(?i)^(storage|data|files)$`)
+	// ownDataDirRE leaves out storage, where Laravel also has its working directories.
+	ownDataDirRE = regexp.MustCompile(`(?i)^(data|files)$`)
+	logDirRE     = regexp.MustCompile(`(?i)^logs?$`)
 	// codeDirRE matches the directories that are likely to hold source code too.
 	codeDirRE = regexp.MustCompile(`(?i)^(src|app|lib|bin|conf|config|public|static|assets|www|html|server|db|` +
 		`database|routes|views|templates|migrations|dist|build)$`)
@@ -74,13 +77,26 @@ func parentsOf(name string) []string {
 // isUpload reports whether a file or directory is inside a directory for uploads, where users choose the names.
 func isUpload(name string) bool { return uploadDepth(parentsOf(name)) >= 0 }
 
+// isOwnData reports whether a file or directory is inside a directory for data that no build has made.
+func isOwnData(name string) bool {
+	dirs := parentsOf(name)
+	i := slices.IndexFunc(dirs, ownDataDirRE.MatchString)
+	return i >= 0 && !slices.ContainsFunc(dirs[:i], outputDirRE.MatchString)
+}
+
 // isDisposableDir reports whether nothing in a directory is worth keeping. It does not judge the parents.
 func isDisposableDir(name string) bool {
 	base := path.Base(name)
 	if temporaryDirRE.MatchString(base) {
 		return true
 	}
-	return !isUpload(name) && (disposableDirRE.MatchString(base) || disposablePathRE.MatchString(name))
+	if isUpload(name) {
+		return false
+	}
+	if isOwnData(name) {
+		return logDirRE.MatchString(base)
+	}
+	return disposableDirRE.MatchString(base) || disposablePathRE.MatchString(name)
 }
 
 // isDisposableFile reports whether a file is not worth keeping, although isDisposableDir has passed its parents.
@@ -90,7 +106,7 @@ func isDisposableFile(name string) bool {
 		return slices.ContainsFunc(dirs[:depth], outputDirRE.MatchString) && compiledCodeRE.MatchString(name)
 	}
 
-	isOutput := slices.ContainsFunc(dirs, outputDirRE.MatchString) && !isDatabase(name)
+	isOutput := slices.ContainsFunc(dirs, outputDirRE.MatchString) && !isDatabase(name) && !isOwnData(name)
 	return isOutput || disposableFileRE.MatchString(path.Base(name)) || generatedPathRE.MatchString(name)
 }
 
