@@ -189,7 +189,7 @@ func (cr *converter) leaveOutCode(dir *plannedDir) {
 		if u.inImage {
 			cr.addNote("left out: the image is built with this source code", u.at...)
 			if !u.readOnly {
-				cr.addUnsavedMount(u.service.Name, dir.name, u.target, u.at)
+				cr.addUnsavedSource(dir, u)
 			}
 			cr.refuseDatabase(dir, u)
 		}

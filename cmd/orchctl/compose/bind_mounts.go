@@ -129,8 +129,7 @@ func (cr *converter) mountDirectory(dir *plannedDir, u *bindUse, m *serviceMount
 		cr.noteUnsealedFiles(dir, u.at)
 
 		if !u.readOnly && dir.chosen == "" {
-			cr.addUnsavedMount(u.service.Name, dir.name, u.target, u.at)
-			cr.explain(copyNote, u.at...)
+			cr.addUnsavedCopy(dir, u)
 		}
 	}
 

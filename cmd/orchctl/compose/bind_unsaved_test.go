@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"strings"
 	"testing"
 
 	"orch/fsm"
@@ -34,4 +35,29 @@ func TestMountsAreNotCheckedUntilTheUpgradeIsFinished(t *testing.T) {
 		t.Fatalf("specs = %+v, %v; want no checked mount", p.Specs, err)
 	}
 	wantNotes(t, p, "upgrade --finish")
+}
+
+func TestMountsThatAreNotCheckedYetSayWhatIsLost(t *testing.T) {
+	files := localFiles{"Dockerfile": copyingDockerfile, "conf/a.conf": "x", "b.conf": "x", "site/package.json": "{}"}
+	for mount, want := range map[string]struct {
+		note      string
+		isWarning bool
+	}{
+		".:/app":               {uncheckedSourceNote, true},
+		"./site:/srv":          {uncheckedCopyNote, true},
+		"./conf:/etc/a":        {uncheckedCopyNote, false},
+		"./b.conf:/etc/b.conf": {uncheckedCopyNote, false},
+	} {
+		earlier := Cluster{Level: fsm.SafeDefaultsLevel - 1}
+		p, err := readBinds(t, "web: {build: ., volumes: ['"+mount+"']}", files, earlier)
+		if err != nil {
+			t.Fatalf("%s: %v", mount, err)
+		}
+
+		wantNotes(t, p, want.note)
+		isWarning := len(p.Binds.LostWrites) > 0
+		if isWarning != want.isWarning || strings.Contains(strings.Join(p.Notes, "\n"), copyNote) {
+			t.Errorf("%s: warning = %t, notes = %q; want %t, and no promise", mount, isWarning, p.Notes, want.isWarning)
+		}
+	}
 }
