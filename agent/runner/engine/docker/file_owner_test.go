@@ -47,13 +47,15 @@ func TestCopyKeepsWhatRootHasChangedInIt(t *testing.T) {
 }
 
 func TestNewVolumeAdmitsItsUserAndItsOwner(t *testing.T) {
-	app := engine.User{UID: 7001, GID: 7001}
+	app := engine.User{UID: 7001, GID: 7001, Groups: []int{50}}
 	for name, c := range map[string]struct {
 		access     engine.Access
 		root, want engine.Ownership
 	}{
 		"a reader":       {engine.ReadAccess, ownership(33, 33, 0o755), ownership(33, 33, 0o755)},
-		"a writer":       {engine.FullAccess, ownership(33, 33, 0o755), ownership(7001, 33, 0o775)},
+		"a writer":       {engine.FullAccess, ownership(33, 1000, 0o755), ownership(33, 7001, 0o775)},
+		"a member":       {engine.FullAccess, ownership(33, 50, 0o755), ownership(33, 50, 0o775)},
+		"private":        {engine.ReadAccess, ownership(33, 33, 0o700), ownership(33, 7001, 0o750)},
 		"made by Docker": {engine.FullAccess, ownership(0, 0, 0o755), ownership(7001, 0, 0o755)},
 		"open to all":    {engine.FullAccess, ownership(0, 0, 0o1777), ownership(0, 0, 0o1777)},
 	} {

@@ -11,6 +11,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -224,17 +225,22 @@ func (d *Engine) defaultOwner(ctx context.Context, helper string, p containerPla
 	return found.UID, found.GID, err
 }
 
-// admitToVolume gives the root of a volume to a user who would be locked out of it. Another service may run as
-// the former owner, which keeps its access through the group.
+// admitToVolume opens the root of a volume to a user who would be locked out of it. An owner other than root stays,
+// because another service may run as that owner, and its groups are unknown. The user then gets the group.
 func admitToVolume(root engine.Ownership, user engine.User, access engine.Access) engine.Ownership {
 	if !user.IsLockedOut(root, access) {
 		return root
 	}
 
-	if root.UID != 0 {
-		root.Mode |= 0o070
+	if root.UID == 0 {
+		root.UID = user.UID
+		return root
 	}
-	root.UID = user.UID
+
+	if !slices.Contains(user.Groups, root.GID) {
+		root.GID = user.GID
+	}
+	root.Mode |= int64(access) << 3
 	return root
 }
 
