@@ -59,9 +59,6 @@ func (r *Runner) startOperation(ctx context.Context, k rowKey, state *rowState, 
 
 	r.ops.Go(func() {
 		err := r.adoptVolumes(ctx, snap.present[k])
-		if err == nil && row == nil {
-			a.sweep, err = r.keepFailingOrphans(ctx, k, state, a.sweep)
-		}
 		if err == nil {
 			err = r.execute(ctx, k, state, row, revision, a)
 		}

@@ -120,25 +120,18 @@ func (r *Runner) restartOrKeep(ctx context.Context, row fsm.Container, revision 
 	return Container{}, r.clearFilesOf(ctx, row, old)
 }
 
-// keepFailingOrphans keeps the exited containers that have lost their row while their starts failed, and returns the
-// others. The leader moves such a row if other replicas work, without waiting for failedStartsLimit.
-func (r *Runner) keepFailingOrphans(ctx context.Context, k rowKey, state *rowState,
-	exited []Container) (others []Container, err error) {
-	for _, c := range exited {
-		record, _ := r.records.get(c.ID)
-		if !record.Proven || record.afterRun(r.cfg.BootID).FailedStarts == 0 {
-			others = append(others, c)
-			continue
-		}
-
-		if crashed := r.captureCrashLog(ctx, k, nil, c); crashed != nil {
-			r.recordCrash(ctx, k, state, crashed)
-		}
-		if _, err := r.keep(ctx, c, keepOptions{reason: "its starts failed on this node"}); err != nil {
-			return nil, err
-		}
+// isReplacedByRepair reports whether a container that has worked cannot start again, because the leader has moved or
+// replaced it after a failure. A planned move leaves the row on this node until the container has stopped.
+func (r *Runner) isReplacedByRepair(v *fsm.State, c Container) bool {
+	k := rowKeyOf(c)
+	row, exists := v.Container(k.service, k.number)
+	record, _ := r.records.get(c.ID)
+	if !exists || !record.Proven {
+		return false
 	}
-	return others, nil
+
+	failsRequests := row.FailingOn != "" && row.NextNode != ""
+	return row.Node != r.cfg.Node || stopsAsUnhealthy(&row) || failsRequests
 }
 
 // damagedError is the failure of a restart that a new container may not share.

@@ -386,6 +386,41 @@ func TestContainerThatMovesAfterFailedStartsIsKept(t *testing.T) {
 	})
 }
 
+func TestContainerIsKeptIfARepairReplacesIt(t *testing.T) {
+	for name, tc := range map[string]struct {
+		replace  func(*composeNode)
+		wantKept bool
+	}{
+		"its node seemed lost": {func(h *composeNode) { h.relaunch(1, "n2", 8000) }, true},
+		"it fails its check alone": {func(h *composeNode) {
+			h.apply(fsm.RestartUnhealthy{Row: h.row(1).Row(), Node: "n2"})
+			h.apply(fsm.Stop{Row: h.row(1).Row()})
+		}, true},
+		"it fails requests": {func(h *composeNode) {
+			h.apply(fsm.ReportFailing{Row: h.row(1).Row(), Node: "n1", Failing: true})
+			h.apply(fsm.Renew{Row: h.row(1).Row(), Node: "n2", Build: h.row(1).Build, Failing: true})
+			h.apply(fsm.Stop{Row: h.row(1).Row()})
+		}, true},
+		"a planned move": {func(h *composeNode) {
+			h.apply(fsm.Renew{Row: h.row(1).Row(), Node: "n2", Build: h.row(1).Build})
+			h.apply(fsm.Stop{Row: h.row(1).Row()})
+		}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withComposeNode(t, composeSetup{}, func(h *composeNode) {
+				tc.replace(h)
+				h.advance(5 * time.Minute)
+
+				if tc.wantKept {
+					h.wantKept(h.first)
+				} else {
+					h.wantContainers()
+				}
+			})
+		})
+	}
+}
+
 func TestStartsThatDoNotFailNeverReplaceAContainer(t *testing.T) {
 	noCheck := func(s *appspec.Spec) { s.Health.Type, s.Private = appspec.HealthNone, true }
 	for name, tc := range map[string]struct {

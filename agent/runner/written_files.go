@@ -215,6 +215,11 @@ func (r *Runner) listThroughEngine(ctx context.Context, c Container, l *written.
 // killOrKeep is r.kill for a container that is replaced. It keeps one that has written files, or may have.
 func (r *Runner) killOrKeep(ctx context.Context, c Container) error {
 	v := r.views.View()
+	if r.isReplacedByRepair(v, c) {
+		_, err := r.keep(ctx, c, keepOptions{reason: "a repair has replaced it"})
+		return err
+	}
+
 	listing := written.Listing{Mounts: r.unsavedMountsOf(v, c, ""), StopAtFirst: true}
 	if len(listing.Mounts) == 0 {
 		return r.kill(ctx, c)
@@ -248,7 +253,9 @@ func (r *Runner) killOrKeep(ctx context.Context, c Container) error {
 
 // stopOrKeep is like killOrKeep for r.stop. A container may write until it has exited.
 func (r *Runner) stopOrKeep(ctx context.Context, c Container, grace time.Duration) (killed bool, err error) {
-	if r.cfg.KeptStore == nil || len(r.unsavedMountsOf(r.views.View(), c, "")) == 0 {
+	v := r.views.View()
+	mayBeKept := r.isReplacedByRepair(v, c) || len(r.unsavedMountsOf(v, c, "")) > 0
+	if r.cfg.KeptStore == nil || !mayBeKept {
 		return r.stop(ctx, c, grace)
 	}
 
