@@ -64,11 +64,20 @@ func (o *outsideServices) read(ctx context.Context, c *api.Client, specs []appsp
 	return nil
 }
 
-// leaveOut forgets the services that are in the file, although the command does not apply them.
+// leaveOut forgets what the file says too about the services that the command does not apply. A mount that has left
+// the file still counts, because the stored spec keeps running.
 func (o *outsideServices) leaveOut(unselected []appspec.Spec) {
 	for _, spec := range unselected {
 		o.notInFile = slices.DeleteFunc(o.notInFile, func(name string) bool { return name == spec.Name })
-		o.specs = slices.DeleteFunc(o.specs, func(s appspec.Spec) bool { return s.Name == spec.Name })
+
+		i := slices.IndexFunc(o.specs, func(s appspec.Spec) bool { return s.Name == spec.Name })
+		if i < 0 {
+			continue
+		}
+		o.specs[i].Volumes = slices.DeleteFunc(o.specs[i].Volumes, func(stored appspec.Volume) bool {
+			inFile, mounts := spec.Volume(stored.Name)
+			return mounts && !inFile.ReadOnly && path.Clean(inFile.Target) == path.Clean(stored.Target)
+		})
 	}
 }
 
@@ -93,10 +102,14 @@ func (a *applier) checkRenames(file specFile, specs []appspec.Spec) (err error) 
 		for _, other := range o.specs {
 			warning := secondWriterWarning(o.current[spec.Name], spec, other, directories)
 			isPruned := a.prune && slices.Contains(o.notInFile, other.Name)
+			isUnselected := slices.Contains(namesInFile(file.unselected, nil), other.Name)
 			switch {
 			case warning == "" || isPruned || a.projects.findService(other.Name).OnlyForRun:
 			case a.share:
 				o.warnings[spec.Name] = append(o.warnings[spec.Name], warning)
+			case isUnselected:
+				err = errors.Join(err, fmt.Errorf("%s. The file takes that mount from %s, so apply that service too. "+
+					"If both are meant to write there, pass --share", warning, other.NameInFile()))
 			case !sameProgram(spec, other, imageBuilds(file.builds).makes(spec.Image)):
 				o.warnings[spec.Name] = append(o.warnings[spec.Name], warning+renameAdvice(spec, other))
 			default:

@@ -322,3 +322,18 @@ func TestSnapshotRestoreDoesNotBringBackARenamedService(t *testing.T) {
 	clitest.MustRun(t, "snapshot", "restore", "before.snap", "--yes")
 	wantServiceExists(t, c, "db", true)
 }
+
+func TestApplyOfAServiceSeesTheStoredMountsOfTheOthers(t *testing.T) {
+	c := clitest.NewVolumeCluster(t)
+	writeServices(t, oldDB)
+	clitest.MustRun(t, "apply")
+
+	for _, mount := range []string{"pgdata:/data", "data:/old", "data:/data:ro"} {
+		writeServices(t, "db: {image: 'store:1', volumes: ['"+mount+"']}", renamedDB)
+		clitest.WantRejected(t, "apply postgres --yes", "beside service db", "apply that service too")
+		wantServiceExists(t, c, "postgres", false)
+	}
+
+	writeServices(t, oldDB, renamedDB)
+	clitest.MustRun(t, "apply", "postgres", "--yes")
+}
