@@ -78,6 +78,12 @@ func (a *applier) planForRun(file specFile, specs []appspec.Spec) (change, error
 		return change{}, err
 	}
 
+	builds, err := a.chooseBuilds(file.builds, specs)
+	if err != nil {
+		return change{}, err
+	}
+	file.builds = renameForRun(builds, &specs[0])
+
 	draft, err := a.build(file, specs)
 	if err != nil {
 		return change{}, err
@@ -85,6 +91,21 @@ func (a *applier) planForRun(file specFile, specs []appspec.Spec) (change, error
 
 	imports, err := a.checkData(file, specs, draft.plans)
 	return change{file, specs, draft.plans, imports}, err
+}
+
+// renameForRun gives the image that is built for a spec a name of its own, and returns the builds for that. A push
+// under the file's name would decide what the next 'apply --no-build' deploys, even after a rollback.
+func renameForRun(builds imageBuilds, spec *appspec.Spec) imageBuilds {
+	i := slices.IndexFunc(builds, func(b compose.Build) bool { return buildMakes(b, spec.Image) })
+	if i < 0 {
+		return builds
+	}
+
+	spec.Image = compose.ProjectImageName(spec.Project+"-run", spec.Image)
+	builds[i].Image = spec.Image
+	builds[i].Tags = nil
+	builds[i].Optional = false // no registry has the new name
+	return builds
 }
 
 func (a *applier) putForRun(c change) error {
