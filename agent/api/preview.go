@@ -51,6 +51,9 @@ type PreviewInfo struct {
 	Expires  time.Time         `json:"expires"`
 	// New is set in the response to the request that created it, or would have.
 	New bool `json:"new,omitempty"`
+	// TasksWithoutEntrypoint is set by PutPreview. It has the parent's services whose before and jobs run without an
+	// entrypoint, by their names in the file. A user who is scoped to previews cannot read the parent's specs.
+	TasksWithoutEntrypoint []string `json:"tasks_without_entrypoint,omitempty"`
 }
 
 func previewPath(parent, name string) string {

@@ -132,7 +132,17 @@ func (s *Server) replyToPutPreview(w http.ResponseWriter, r *http.Request, body 
 
 	info := previewInfo(v, p, api.Services(v, now), now)
 	info.New, info.LastUsed = !existed, api.TimeOf(now)
+	info.TasksWithoutEntrypoint = tasksWithoutEntrypoint(v, c.Parent)
 	reply(w, info, err)
+}
+
+func tasksWithoutEntrypoint(v *fsm.State, project string) (names []string) {
+	for _, sv := range v.ProjectServices(project) {
+		if sv.Spec.HasTasks() && len(sv.Spec.TaskEntrypoint) == 0 {
+			names = append(names, sv.Spec.NameInFile())
+		}
+	}
+	return names
 }
 
 func (s *Server) removePreview(w http.ResponseWriter, r *http.Request) {

@@ -128,6 +128,7 @@ func (a *previewTarget) runPreview(in compose.Input) (err error) {
 
 	in.Env[publicURLVariable] = p.URL
 	in.Env[publicHostVariable] = p.host("")
+	in.TasksWithoutEntrypoint = p.TasksWithoutEntrypoint
 	in.ProjectName = ""
 	if isCompose, _ := in.IsCompose(); isCompose { // load has returned the error
 		in.ProjectName = p.Project

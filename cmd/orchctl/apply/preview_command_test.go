@@ -339,3 +339,20 @@ func TestPreviewUpWarnsOfSeedsThatASleepLoses(t *testing.T) {
 		})
 	}
 }
+
+func TestPreviewRunsTasksWithoutAnEntrypointIfItsParentDoes(t *testing.T) {
+	l := clitest.WithStaging(t)
+	clitest.WriteTestFile(t, "stored.yaml",
+		"{name: app, project: staging, image: app, private: true, before: [migrate]}")
+	clitest.MustRun(t, "apply", "-f", "stored.yaml", "--yes")
+
+	clitest.PreviewUp(t, `services:
+  app: {image: app, x-orch: {before: [migrate]}}
+  added: {image: added, x-orch: {before: [migrate]}}
+`)
+	for name, want := range map[string]string{"app": "", "added": appspec.InheritEntrypoint} {
+		if got := strings.Join(previewSpec(t, l, name).TaskEntrypoint, " "); got != want {
+			t.Errorf("task_entrypoint of %s = %q, want %q", name, got, want)
+		}
+	}
+}

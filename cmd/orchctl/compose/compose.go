@@ -109,6 +109,8 @@ type Input struct {
 	DeclinePort80 bool
 	// Preview converts the files for a preview, which reads .env only if EnvFiles names it.
 	Preview bool
+	// TasksWithoutEntrypoint names the services whose before and jobs have no entrypoint in the preview's parent.
+	TasksWithoutEntrypoint []string
 	// TakeOver is set if the caller imports the data of Docker's volumes.
 	TakeOver bool
 	// ListRefusals puts the errors about mounted databases into Binds.Refusals, so that the caller can show a plan first.

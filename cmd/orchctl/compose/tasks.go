@@ -2,6 +2,7 @@ package compose
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/compose-spec/compose-go/v2/types"
 	"go.yaml.in/yaml/v3"
@@ -37,10 +38,11 @@ func (cr *converter) deriveTaskEntrypoint(s types.ServiceConfig, d specDraft) {
 
 	at := []string{"services", s.Name, "x-orch"}
 	running, _ := cr.runningSpec(s.Name)
+	isStoredWithout := running.HasTasks() && len(running.TaskEntrypoint) == 0
 	switch {
 	case cmp.Or(cr.cluster.Level, fsm.NewestLevel) < fsm.SafeDefaultsLevel:
 		cr.explain("before and jobs run without an entrypoint; "+advice+" after "+finishUpgrade, at...)
-	case running.HasTasks() && len(running.TaskEntrypoint) == 0:
+	case isStoredWithout || slices.Contains(cr.input.TasksWithoutEntrypoint, cr.serviceName(s.Name)):
 		cr.explain("before and jobs still run without an entrypoint; "+advice, at...)
 	default:
 		d.set(cr.lines.lineOf(at...), []string{appspec.InheritEntrypoint}, "task_entrypoint")
