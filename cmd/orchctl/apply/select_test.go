@@ -130,6 +130,17 @@ func TestErrorsOfOtherServicesDoNotStopAnApply(t *testing.T) {
 	}
 }
 
+func TestErrorsOfTheServiceThatBuildsTheImageStopAnApply(t *testing.T) {
+	c := serveSelectable(t, `  app: {build: ., image: shop, network_mode: host}
+  queue: {image: "shop:latest"}
+  cron: {build: ., image: shop}
+`)
+	clitest.WriteTestFile(t, "Dockerfile", "FROM scratch\n")
+
+	clitest.WantRejectedWithoutChange(t, c.FakeLeader, "apply queue --dry-run", "builds the image of queue")
+	clitest.WantOutput(t, "apply cron --dry-run", "not read, because of errors")
+}
+
 func TestMistakenArgumentsOfApplyChangeNothing(t *testing.T) {
 	c := serveSelectable(t, "")
 	clitest.WriteTestFile(t, "production", selectableFile)

@@ -232,7 +232,7 @@ func (cr *converter) convertFiles(ctx context.Context, readCluster func([]appspe
 			out.Specs, out.Chosen = append(out.Specs, spec), append(out.Chosen, exposure)
 			out.Origins[spec.Name] = originOf(s)
 		} else {
-			cr.selection.markFaulty(s.Name)
+			cr.rejectService(s.Name)
 		}
 	}
 

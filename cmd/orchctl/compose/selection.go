@@ -13,7 +13,7 @@ import (
 
 // How a service is converted depends on the others: on who calls it, waits for it or shares its directories. So the
 // whole file is converted even if Input.Services names a part, and that part gets the same specs either way. Only a
-// service outside that part that has errors is left out.
+// service outside that part that has errors is left out, unless it builds an image for that part.
 
 // UnknownServiceError is returned for a name that is no service of the files.
 type UnknownServiceError struct {
@@ -32,6 +32,8 @@ func (e UnknownServiceError) Error() string {
 type selection struct {
 	named  []string
 	needed map[string]bool // named and their dependencies
+	// builders has the services that build the image of a needed service without a build, and that service.
+	builders map[string]string
 	// faulty are the other services that have errors, and omitted those that an earlier conversion found so.
 	faulty, omitted []string
 	// whole has the active services including the omitted ones, if there are any.
@@ -45,6 +47,9 @@ func (s selection) excludes(service string) bool {
 }
 
 func (s *selection) markFaulty(service string) {
+	if s.builders[service] != "" { // without it, the build would be skipped unseen
+		return
+	}
 	if s.excludes(service) && !slices.Contains(s.omitted, service) && !slices.Contains(s.faulty, service) {
 		s.faulty = append(s.faulty, service)
 	}
@@ -108,9 +113,39 @@ func (cr *converter) selectServices() {
 		}
 	}
 
+	cr.findBuilders()
 	if len(cr.selection.omitted) > 0 {
 		cr.selection.whole = cr.project.Services
 		cr.project = cr.project.WithServicesDisabled(cr.selection.omitted...)
+	}
+}
+
+// findBuilders sets selection.builders.
+func (cr *converter) findBuilders() {
+	cr.selection.builders = map[string]string{}
+	for _, name := range slices.Sorted(maps.Keys(cr.selection.needed)) {
+		user := cr.project.Services[name]
+		if user.Build != nil {
+			continue
+		}
+
+		isItsImage := func(image string) bool { return SameImage(image, user.Image) }
+		for key, s := range cr.project.Services {
+			if s.Build == nil || !cr.selection.excludes(key) {
+				continue
+			}
+			if isItsImage(cr.imageName(s)) || slices.ContainsFunc(s.Build.Tags, isItsImage) {
+				cr.selection.builders[key] = name
+			}
+		}
+	}
+}
+
+// rejectService handles a service that could not be converted.
+func (cr *converter) rejectService(name string) {
+	cr.selection.markFaulty(name)
+	if user := cr.selection.builders[name]; user != "" {
+		cr.addError("builds the image of "+user+", so the errors of this service must be fixed too", "services", name)
 	}
 }
 
