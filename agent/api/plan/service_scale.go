@@ -2,6 +2,7 @@ package plan
 
 import (
 	"fmt"
+	"slices"
 
 	"orch/fsm"
 	"orch/fsm/appspec"
@@ -42,16 +43,26 @@ func CheckSingleWriter(v *fsm.State, sv fsm.Service, count int) error {
 		return nil
 	}
 
+	isReadOnly := func(m appspec.Volume) bool { return m.ReadOnly }
+	writing := sv.Spec
+	writing.Volumes = slices.DeleteFunc(slices.Clone(writing.Volumes), isReadOnly)
+	written, writes := v.SingleWriter(writing)
+	if !writes {
+		return fmt.Errorf("%w: %s only reads volume %s, but a service with a volume gets more containers only from "+
+			"its file: write 'deploy: {replicas: %d}' (in a spec, scale.max: %[4]d and the volume's scope: cluster) "+
+			"and apply it; they all run on the volume's node", fsm.ErrOutOfRange, sv.Name, volume, count)
+	}
+
 	if sv.Newest().Marks.Compose && !v.IsPreview(sv.Spec.Project) {
 		return fmt.Errorf("%w: %s has one container, because volume %s allows one writer: more would corrupt most "+
 			"databases. If %d containers may share its files, as with uploads, write 'deploy: {replicas: %[4]d}' and "+
-			"apply the file; they all run on the volume's node", fsm.ErrOutOfRange, sv.Name, volume, count)
+			"apply the file; they all run on the volume's node", fsm.ErrOutOfRange, sv.Name, written, count)
 	}
 
 	return fmt.Errorf("%w: %d containers of %s would write to the one directory of volume %s, which corrupts most "+
 		"databases. To run %[2]d anyway, set scale.max: %[2]d (Compose: deploy.replicas) and give the volume a "+
 		"scope: cluster (they share the directory), scope: node (each node has its own), or a new name and "+
-		"scope: replica (each container has its own)", fsm.ErrOutOfRange, count, sv.Name, volume)
+		"scope: replica (each container has its own)", fsm.ErrOutOfRange, count, sv.Name, written)
 }
 
 // manualScaleNote says what becomes of a manual scale that differs from the number in the file.

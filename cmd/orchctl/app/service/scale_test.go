@@ -82,6 +82,16 @@ func TestRefusalOfScaleNamesALineThatWorks(t *testing.T) {
 	wantManual(t, l, 5)
 }
 
+func TestRefusalOfScaleCallsNoReaderAWriter(t *testing.T) {
+	l := serveAtLevel(t, fsm.NewestLevel)
+	applyWeb(t, "image: web:1, volumes: ['uploads:/u:ro']")
+	clitest.WantRejected(t, "scale web 3", "only reads volume uploads", "write 'deploy: {replicas: 3}'")
+
+	applyWeb(t, "image: web:1, volumes: ['uploads:/u:ro'], deploy: {replicas: 3}")
+	clitest.MustRun(t, "scale", "web", "5")
+	wantManual(t, l, 5)
+}
+
 func TestScaleKeepsTheLimitsOfAFile(t *testing.T) {
 	for name, c := range map[string]struct {
 		level             int
