@@ -94,6 +94,10 @@ func (a *applier) chooseBuilds(all []compose.Build, specs []appspec.Spec) (chose
 		}
 
 		if !a.noBuild {
+			if b.Leak != "" {
+				return nil, fmt.Errorf("%s: %s", b.At, b.Leak)
+			}
+
 			chosen = slices.Insert(chosen, 0, b)
 			for _, image := range b.Needs {
 				needed[image] = true

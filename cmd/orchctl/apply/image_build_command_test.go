@@ -151,3 +151,22 @@ func TestApplyDeploysOnlyThePlannedImage(t *testing.T) {
 		})
 	}
 }
+
+func TestNoBuildGetsTheDirectoryOfADevCluster(t *testing.T) {
+	clitest.NewVolumeCluster(t)
+	if err := os.MkdirAll("run/node1", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	clitest.WriteTestFile(t, "Dockerfile", "FROM scratch\nCOPY . .\n")
+	writeServices(t, "web: {build: .}")
+	clitest.MustRun(t, "apply", "--dry-run") // the directory is the application's own
+
+	clitest.WriteTestFile(t, "run/engine", "docker\n")
+	clitest.WantRejected(t, "apply --dry-run", "keys and volumes", "add the line 'run' to", ".dockerignore")
+	clitest.MustRun(t, "apply", "--dry-run", "--no-build")
+
+	for _, patterns := range []string{"run", "/run/", "run/*", "*\n!src"} {
+		clitest.WriteTestFile(t, ".dockerignore", patterns)
+		clitest.MustRun(t, "apply", "--dry-run")
+	}
+}

@@ -24,6 +24,8 @@ type Build struct {
 	Optional bool
 	// NoSource says why an optional image cannot be built.
 	NoSource string
+	// Leak says why the image must not be built.
+	Leak string
 	// Needs are the images of earlier builds that it uses as additional contexts.
 	Needs  []string
 	Recipe Recipe
@@ -82,6 +84,8 @@ func (cr *converter) addBuild(s types.ServiceConfig, waiting []string) {
 	if b.NoSource = cr.missingSource(s); b.NoSource != "" && !b.Optional && !cr.input.NoBuild {
 		cr.addError(b.NoSource, at...)
 	}
+
+	b.Leak = describeDevClusterIn(s.Build)
 
 	i := slices.IndexFunc(cr.builds, func(other Build) bool { return SameImage(other.Image, b.Image) })
 	switch {
