@@ -150,17 +150,6 @@ func (e *Service) runOneOff(ctx context.Context, v *fsm.State, row fsm.Container
 	return code, err
 }
 
-// checkNoSecondWriter refuses to run a service's own command on a volume that its container must have alone. A
-// database's lock file does not protect it from a server in another container.
-func checkNoSecondWriter(v *fsm.State, sv fsm.Service, req api.ExecRequest) error {
-	volume, isExclusive := v.RequiredVolume(sv.Spec)
-	if len(req.Command) > 0 || !isExclusive || len(v.Rows(sv.Name)) == 0 {
-		return nil
-	}
-	return fmt.Errorf("%w: without a command, run would start %s a second time on volume %s: "+
-		"name a command, or run 'orchctl stop %[2]s' first", fsm.ErrVolumeConflict, sv.Name, volume)
-}
-
 // keepsEntrypoint reports whether a one-off command goes through the service's entrypoint, as under Compose.
 func keepsEntrypoint(v *fsm.State, revision fsm.Revision, req api.ExecRequest) bool {
 	return revision.Marks.Compose && !req.NoEntrypoint && v.AtLevel() >= fsm.SafeDefaultsLevel

@@ -111,3 +111,34 @@ func TestRunStartsNoSecondServerOnAVolume(t *testing.T) {
 		}
 	}
 }
+
+func TestRunStartsNoSecondServerUnderAnotherName(t *testing.T) {
+	type spec = appspec.Spec
+	build := func(db, debug *spec) { db.Pull, debug.Pull, debug.Image = appspec.PullNever, appspec.PullNever, "own" }
+	for name, tt := range map[string]struct {
+		edit func(db, debug *spec)
+		err  error
+	}{
+		"same image":       {func(_, s *spec) { s.Command = []string{"store", "-v"} }, fsm.ErrVolumeConflict},
+		"both built":       {build, fsm.ErrVolumeConflict},
+		"task of a build":  {func(db, s *spec) { build(db, s); s.Command = []string{"migrate"} }, nil},
+		"one-time service": {func(_, s *spec) { s.RunOnce = true }, nil},
+		"another image":    {func(_, s *spec) { s.Image = "backup" }, nil},
+		"another path":     {func(_, s *spec) { s.Volumes[0].Target = "/source" }, nil},
+		"only reads":       {func(_, s *spec) { s.Volumes[0].ReadOnly = true }, nil},
+		"many writers":     {func(db, _ *spec) { db.Scale.Max, db.Volumes[0].Scope = 2, appspec.ScopeCluster }, nil},
+	} {
+		db := spec{Name: "db", Image: "store", Volumes: []appspec.Volume{{Name: "data", Target: "/data"}}}
+		debug := spec{Name: "debug", Image: "store", Volumes: []appspec.Volume{{Name: "data", Target: "/data/"}}}
+		tt.edit(&db, &debug)
+
+		v := &fsm.State{
+			Services:   []fsm.Service{{Name: "db", Spec: db}, {Name: "debug", Spec: debug}},
+			Volumes:    []fsm.VolumeRecord{{Key: "data", Node: "n1"}},
+			Containers: []fsm.Container{{Service: "db", Number: 1}},
+		}
+		if err := checkNoSecondWriter(v, v.Services[1], api.ExecRequest{Own: true}); !errors.Is(err, tt.err) {
+			t.Errorf("%s: err = %v, want %v", name, err, tt.err)
+		}
+	}
+}
