@@ -13,6 +13,8 @@ import (
 type OneOffCommand struct {
 	Words           []string // empty for the service's own entrypoint and command
 	KeepsEntrypoint bool
+	// Warn shows the user a text of one or more lines.
+	Warn func(text string)
 }
 
 func (c OneOffCommand) setIn(s *Spec) {
@@ -74,12 +76,22 @@ func (r *Runner) RunOneOff(ctx context.Context, row fsm.Container, command OneOf
 		return 0, err
 	}
 
+	var lost lostFiles
+	spec.AfterExit = func(id string) { lost = r.listLostFiles(ctx, revision, id) }
+
 	code, err := run(spec)
 	if lapsed := r.checkLeases(volumeKeys(revision.Spec, replica)); err == nil && lapsed != nil {
 		err = fmt.Errorf("the command may have been stopped before it finished: %w", lapsed)
 	}
 	if err == nil {
 		err = r.syncVolumes(revision.Spec, replica)
+	}
+
+	if text := lost.describe(); text != "" {
+		command.Warn(text)
+	}
+	if err == nil && code == 0 && lost.hasData {
+		err = errDataLost
 	}
 
 	return code, err

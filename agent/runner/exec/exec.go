@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"orch/agent/api"
@@ -138,6 +139,7 @@ func (e *Service) runOneOff(ctx context.Context, v *fsm.State, row fsm.Container
 	}()
 
 	command := runner.OneOffCommand{Words: req.Command, KeepsEntrypoint: keepsEntrypoint(v, sv.RevisionOf(row), req)}
+	command.Warn = func(text string) { printWarning(session, text) }
 	code, err := e.Runner.RunOneOff(running, row, command, func(spec runner.Spec) (int, error) {
 		spec.Attach = &session
 		return e.Engine.RunOnce(running, spec)
@@ -148,6 +150,15 @@ func (e *Service) runOneOff(ctx context.Context, v *fsm.State, row fsm.Container
 	}
 
 	return code, err
+}
+
+// printWarning writes lines to the user's standard error. A terminal is in raw mode.
+func printWarning(session engine.Session, text string) {
+	text += "\n"
+	if session.Terminal {
+		text = strings.ReplaceAll(text, "\n", "\r\n")
+	}
+	fmt.Fprint(session.Err, text)
 }
 
 // keepsEntrypoint reports whether a one-off command goes through the service's entrypoint, as under Compose.

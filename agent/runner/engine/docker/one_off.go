@@ -84,6 +84,9 @@ func (d *Engine) runOnce(ctx context.Context, s engine.Spec) (code int, err erro
 
 	select {
 	case result := <-exited:
+		if s.AfterExit != nil && err == nil {
+			s.AfterExit(id)
+		}
 		return int(result.StatusCode), err
 	case waitErr := <-failed:
 		return 0, fmt.Errorf("wait for %s to exit: %w", s.Name, classify(cmp.Or(err, waitErr)))
