@@ -119,10 +119,10 @@ func TestRunStartsNoSecondServerUnderAnotherName(t *testing.T) {
 		edit func(db, debug *spec)
 		err  error
 	}{
-		"same image":       {func(_, s *spec) { s.Command = []string{"store", "-v"} }, fsm.ErrVolumeConflict},
+		"same image":       {func(_, _ *spec) {}, fsm.ErrVolumeConflict},
 		"both built":       {build, fsm.ErrVolumeConflict},
 		"task of a build":  {func(db, s *spec) { build(db, s); s.Command = []string{"migrate"} }, nil},
-		"one-time service": {func(_, s *spec) { s.RunOnce = true }, nil},
+		"task of an image": {func(_, s *spec) { s.Command = []string{"migrate"} }, nil},
 		"another image":    {func(_, s *spec) { s.Image = "backup" }, nil},
 		"another path":     {func(_, s *spec) { s.Volumes[0].Target = "/source" }, nil},
 		"only reads":       {func(_, s *spec) { s.Volumes[0].ReadOnly = true }, nil},

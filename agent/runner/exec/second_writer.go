@@ -37,16 +37,12 @@ func secondWriterError(running, volume string) error {
 		"name a command, or run 'orchctl stop %[2]s' first", fsm.ErrVolumeConflict, running, volume)
 }
 
-// mayBeSameServer reports whether two services have the same image, and neither is a one-time service. The name of a
-// built image says nothing, and its other commands are the application's tasks, so there the command decides.
+// mayBeSameServer reports whether two services run the same command of the same image. With another command, one is
+// a task of the application. The names of built images say nothing.
 func mayBeSameServer(a, b appspec.Spec) bool {
-	if a.RunOnce || b.RunOnce {
-		return false
-	}
-	if a.Pull == appspec.PullNever && b.Pull == appspec.PullNever {
-		return slices.Equal(a.Entrypoint, b.Entrypoint) && slices.Equal(a.Command, b.Command)
-	}
-	return a.Image == b.Image
+	areBuilt := a.Pull == appspec.PullNever && b.Pull == appspec.PullNever
+	hasSameCommand := slices.Equal(a.Entrypoint, b.Entrypoint) && slices.Equal(a.Command, b.Command)
+	return hasSameCommand && (areBuilt || a.Image == b.Image)
 }
 
 // withCommonMounts returns spec with only those volumes that both specs write to at the same path.
