@@ -103,6 +103,9 @@ type dirContent struct {
 
 func (c dirContent) hasData() bool { return c.stateFile != "" || c.sqliteFile != "" }
 
+// isNeverCopied is true of .git, which changes when no file does, and of a dev cluster's keys and volumes.
+func isNeverCopied(path string) bool { return filepath.Base(path) == ".git" || isDevCluster(path) }
+
 // scanDirectory examines a directory without the subdirectories in except. It stops as soon as the
 // directory is known to be too large or unreadable.
 func scanDirectory(dir string, except []string) (c dirContent) {
@@ -117,7 +120,7 @@ func scanDirectory(dir string, except []string) (c dirContent) {
 		switch {
 		case err != nil || name == ".":
 			return err
-		case e.IsDir() && (e.Name() == ".git" || slices.Contains(except, file)):
+		case e.IsDir() && (isNeverCopied(file) || slices.Contains(except, file)):
 			return fs.SkipDir
 		case !e.IsDir() && placeholderRE.MatchString(e.Name()):
 			return nil

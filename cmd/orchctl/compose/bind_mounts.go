@@ -146,14 +146,13 @@ func (cr *converter) mountDirectory(dir *plannedDir, u *bindUse, m *serviceMount
 	}
 }
 
-// packDirectory leaves out .git, which changes when no file does.
 func (cr *converter) packDirectory(dir *plannedDir, at []string) (err error) {
 	if dir.digest != "" {
 		return nil
 	}
 	archive, volumes := bundles.EmptyDirectory(), cr.volumesIn(dir)
 	if !dir.content.missing {
-		skip := func(p string) bool { return filepath.Base(p) == ".git" || slices.Contains(volumes, p) }
+		skip := func(p string) bool { return isNeverCopied(p) || slices.Contains(volumes, p) }
 		archive, err = cr.pack(dir.path, skip, at)
 	}
 	if err == nil {

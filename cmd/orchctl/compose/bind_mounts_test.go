@@ -1,6 +1,7 @@
 package compose
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -106,6 +107,20 @@ func TestWhatBindMountsBecome(t *testing.T) {
 					t.Errorf("%s: volume %s does not belong to the project", c.services, v.Name)
 				}
 			}
+		}
+	}
+}
+
+func TestCopyLeavesOutTheDirectoryOfADevCluster(t *testing.T) {
+	files := localFiles{"d/app.js": "the code", "d/run/engine": "docker", "d/run/node1/ca.key": "the key"}
+	p, err := readBinds(t, "a: {image: x, volumes: ['./d:/d:ro']}", files, Cluster{})
+	if err != nil || len(p.Binds.Bundles) != 1 {
+		t.Fatalf("got %d copies and error %v, want one copy", len(p.Binds.Bundles), err)
+	}
+
+	for _, archive := range p.Binds.Bundles {
+		if !bytes.Contains(archive, []byte("the code")) || bytes.Contains(archive, []byte("the key")) {
+			t.Errorf("copy = %q, want the code without the key", bytes.ReplaceAll(archive, []byte{0}, nil))
 		}
 	}
 }
