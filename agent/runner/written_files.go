@@ -97,6 +97,9 @@ func (r *Runner) WrittenFiles(ctx context.Context, q api.WrittenFilesQuery) (all
 	lists.SetLimit(maxWrittenListings)
 	for i, c := range containers {
 		listings[i] = written.Listing{Mounts: r.unsavedMountsOf(v, c, q.Mounts), Covered: q.Covered}
+		if c.IsKept() {
+			listings[i].Covered = volumeTargets(v, q.Service)
+		}
 		if len(listings[i].Mounts) > 0 {
 			lists.Go(func() error { errs[i] = r.listWritten(ctx, v, c, &listings[i]); return nil })
 		}
@@ -106,13 +109,25 @@ func (r *Runner) WrittenFiles(ctx context.Context, q api.WrittenFilesQuery) (all
 	for i, c := range containers {
 		for _, p := range listings[i].Paths {
 			p.Number, p.Kept = rowKeyOf(c).number, c.IsKept()
-			all.Paths = append(all.Paths, p)
+			isInVolumeNow := p.Kept && p.Covered
+			if !isInVolumeNow {
+				all.Paths = append(all.Paths, p)
+			}
 		}
 		if errs[i] != nil {
 			all.Unchecked = append(all.Unchecked, fmt.Sprintf("%s on %s: %v", rowKeyOf(c), r.cfg.Node, errs[i]))
 		}
 	}
 	return all, nil
+}
+
+// volumeTargets returns the paths at which a service mounts volumes.
+func volumeTargets(v *fsm.State, service string) (targets []string) {
+	sv, _ := v.Service(service)
+	for _, volume := range sv.Spec.Volumes {
+		targets = append(targets, volume.Target)
+	}
+	return targets
 }
 
 // listWritten fills a listing of a container. After an error, the listing may lack files.
@@ -215,22 +230,18 @@ func (r *Runner) listThroughEngine(ctx context.Context, c Container, l *written.
 // killOrKeep is r.kill for a container that is replaced. It keeps one that has written files, or may have.
 func (r *Runner) killOrKeep(ctx context.Context, c Container) error {
 	v := r.views.View()
-	if r.isReplacedByRepair(v, c) {
-		_, err := r.keep(ctx, c, keepOptions{reason: "a repair has replaced it"})
-		return err
-	}
-
 	listing := written.Listing{Mounts: r.unsavedMountsOf(v, c, ""), StopAtFirst: true}
-	if len(listing.Mounts) == 0 {
-		return r.kill(ctx, c)
-	}
+	hasMounts := len(listing.Mounts) > 0
 
-	listCtx, cancel := context.WithTimeout(ctx, writtenListTimeout)
-	defer cancel()
+	var listErr error
+	if hasMounts {
+		listCtx, cancel := context.WithTimeout(ctx, writtenListTimeout)
+		defer cancel()
 
-	listErr := r.listWritten(listCtx, v, c, &listing)
-	if err := ctx.Err(); err != nil {
-		return err
+		listErr = r.listWritten(listCtx, v, c, &listing)
+		if err := ctx.Err(); err != nil {
+			return err
+		}
 	}
 
 	// A container that only may have files must not push out a kept one.
@@ -243,6 +254,8 @@ func (r *Runner) killOrKeep(ctx context.Context, c Container) error {
 		o = keepOptions{reason: "its files could not be listed", unlessOneIsKept: true}
 	case listing.HasDoubtfulFiles:
 		o = keepOptions{reason: "the files that its latest start has written may hold data", unlessOneIsKept: true}
+	case r.isReplacedByRepair(v, c):
+		o = keepOptions{reason: "a repair has replaced it", unlessOneIsKept: hasMounts}
 	default:
 		return r.kill(ctx, c)
 	}

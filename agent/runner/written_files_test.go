@@ -314,3 +314,49 @@ func TestCopyOfAKeptContainerIsListedAfterItHasMoved(t *testing.T) {
 		}
 	})
 }
+
+func TestKeptFilesThatAVolumeCoversStopNoRemoval(t *testing.T) {
+	withWritingNode(t, sourceMarks, func(h *writingNode) {
+		h.becomeHealthy()
+		h.writeAfter(time.Hour, "uploads")
+		h.writeAfter(time.Second, "invoices")
+		h.relaunch(1, "n2", 8000)
+		h.advance(time.Minute)
+
+		spec := appspec.Spec{Name: "acts", Image: "acts:1", Volumes: []appspec.Volume{{Name: "up", Target: "/app/uploads"}}}
+		h.apply(fsm.PutService{Spec: spec.WithDefaults(), Marks: sourceMarks})
+
+		files, err := h.runner.WrittenFiles(h.t.Context(), api.WrittenFilesQuery{Service: "acts", WithKept: true})
+		if err != nil || len(files.Paths) != 1 || files.Paths[0].Path != "/app/invoices" {
+			h.t.Errorf("files = %+v, %v; want only the invoices", files, err)
+		}
+	})
+}
+
+func TestRepairDoesNotPushOutTheContainerWithTheUploads(t *testing.T) {
+	withWritingNode(t, sourceMarks, func(h *writingNode) {
+		h.stop()
+		restarter := &restartingEngine{fakeKeptStore: fakeKeptStore{h.engine}, lineTimes: map[string][]time.Time{}}
+		edit, records := h.edit, h.t.TempDir()
+		h.edit = func(cfg *runner.Config) {
+			edit(cfg)
+			cfg.Restarter, cfg.RecordDir = restarter, records
+		}
+		h.startWith(restarter)
+
+		h.becomeHealthy()
+		h.writeAfter(time.Hour, "uploads")
+		withUploads := h.containerID()
+		h.relaunch(1, "n1", 8001)
+		h.advance(time.Minute)
+
+		if err := os.RemoveAll(filepath.Join(h.layer, "app", "uploads")); err != nil { // the next container has none
+			h.t.Fatal(err)
+		}
+		h.becomeHealthy()
+		h.advance(time.Hour)
+		h.relaunch(1, "n2", 8001)
+		h.advance(time.Hour)
+		h.wantKept(withUploads)
+	})
+}
