@@ -60,6 +60,7 @@ func TestWhatApplicationsWriteWhileTheyRunIsNotListed(t *testing.T) {
 			dist/main.js build/static/media/logo.svg tsconfig.tsbuildinfo .eslintcache npm-debug.log combined.log.1.gz
 			.pm2/dump.pm2 .0123abcd-audit.json package-lock.json core.17 dist/files/files.service.js`,
 		"data directory": `data/cache/a data/tmp/a data/logs/out.txt data/app.log data/app.pid files/__pycache__/a.pyc`,
+		"PHP":            `data/sessions/sess_a1 data/templates_c/index.tpl.php backend/vendor/monolog/Logger.php`,
 		"Phoenix":        `deps/plug/mix.exs _build/prod/lib/shop/shop.app`,
 	} {
 		l := newListing()

@@ -19,7 +19,7 @@ var (
 		`\.(git|.*cache|next|nuxt|output|svelte-kit|astro|angular|turbo|vite|swc|nyc_output|gunicorn)|` +
 		`\.(npm|yarn|pnpm-store|pm2|bun|deno|bundle|gem|composer|gradle|m2|cargo|ipython))$`)
 	// disposablePathRE matches such directories that only their place identifies.
-	disposablePathRE = regexp.MustCompile(`^(vendor|deps)$|(^|/)(storage/(framework|pail)|var/share/\w+/pools|` +
+	disposablePathRE = regexp.MustCompile(`(^|/)(storage/(framework|pail)|var/share/\w+/pools|` +
 		`static/(admin|rest_framework)|\.config/(psysh|configstore|matplotlib|nextjs-nodejs))$`)
 	// outputDirRE matches the directories that a build fills. Programs also put uploads and databases there.
 	outputDirRE = regexp.MustCompile(`(?i)^(dist|builds?|target|obj|packs|vite(-dev|-ssr)?|webpack_bundles|` +
@@ -47,6 +47,11 @@ var (
 	// ownDataDirRE leaves out storage, where Laravel also has its working directories.
 	ownDataDirRE = regexp.MustCompile(`(?i)^(data|files)$`)
 	logDirRE     = regexp.MustCompile(`(?i)^logs?$`)
+	// workingDirRE matches the working directories that PHP applications also have among their data.
+	workingDirRE = regexp.MustCompile(`(?i)^(sessions?|templates_c)$`)
+	// vendorDirRE matches dependencies, except in a contentDirRE, where a shop may have its vendors' logos.
+	vendorDirRE  = regexp.MustCompile(`^(vendor|deps)$`)
+	contentDirRE = regexp.MustCompile(`(?i)^(images?|img|photos?|pictures?|documents?|docs)$`)
 	// codeDirRE matches the directories that are likely to hold source code too.
 	codeDirRE = regexp.MustCompile(`(?i)^(src|app|lib|bin|conf|config|public|static|assets|www|html|server|db|` +
 		`database|routes|views|templates|migrations|dist|build)$`)
@@ -96,6 +101,9 @@ func isDisposableDir(name string) bool {
 	if isOwnData(name) {
 		return logDirRE.MatchString(base)
 	}
+	if vendorDirRE.MatchString(base) {
+		return !slices.ContainsFunc(parentsOf(name), contentDirRE.MatchString)
+	}
 	return disposableDirRE.MatchString(base) || disposablePathRE.MatchString(name)
 }
 
@@ -104,6 +112,10 @@ func isDisposableFile(name string) bool {
 	dirs := parentsOf(name)
 	if depth := uploadDepth(dirs); depth >= 0 {
 		return slices.ContainsFunc(dirs[:depth], outputDirRE.MatchString) && compiledCodeRE.MatchString(name)
+	}
+
+	if slices.ContainsFunc(dirs, workingDirRE.MatchString) {
+		return !isDatabase(name)
 	}
 
 	isOutput := slices.ContainsFunc(dirs, outputDirRE.MatchString) && !isDatabase(name) && !isOwnData(name)
