@@ -114,19 +114,19 @@ func TestRunStartsNoSecondServerOnAVolume(t *testing.T) {
 
 func TestRunStartsNoSecondServerUnderAnotherName(t *testing.T) {
 	type spec = appspec.Spec
-	build := func(db, debug *spec) { db.Pull, debug.Pull, debug.Image = appspec.PullNever, appspec.PullNever, "own" }
+	addFlag := func(db, debug *spec) { db.Rollout.Order, debug.Command = appspec.StopFirst, []string{"store", "-v"} }
 	for name, tt := range map[string]struct {
 		edit func(db, debug *spec)
 		err  error
 	}{
-		"same image":       {func(_, _ *spec) {}, fsm.ErrVolumeConflict},
-		"both built":       {build, fsm.ErrVolumeConflict},
-		"task of a build":  {func(db, s *spec) { build(db, s); s.Command = []string{"migrate"} }, nil},
-		"task of an image": {func(_, s *spec) { s.Command = []string{"migrate"} }, nil},
-		"another image":    {func(_, s *spec) { s.Image = "backup" }, nil},
-		"another path":     {func(_, s *spec) { s.Volumes[0].Target = "/source" }, nil},
-		"only reads":       {func(_, s *spec) { s.Volumes[0].ReadOnly = true }, nil},
-		"many writers":     {func(db, _ *spec) { db.Scale.Max, db.Volumes[0].Scope = 2, appspec.ScopeCluster }, nil},
+		"same image":           {func(_, _ *spec) {}, fsm.ErrVolumeConflict},
+		"database with a flag": {addFlag, fsm.ErrVolumeConflict},
+		"one-time service":     {func(_, s *spec) { s.RunOnce = true }, nil},
+		"task of an image":     {func(_, s *spec) { s.Command = []string{"migrate"} }, nil},
+		"another image":        {func(_, s *spec) { s.Image = "backup" }, nil},
+		"another path":         {func(_, s *spec) { s.Volumes[0].Target = "/source" }, nil},
+		"only reads":           {func(_, s *spec) { s.Volumes[0].ReadOnly = true }, nil},
+		"many writers":         {func(db, _ *spec) { db.Scale.Max, db.Volumes[0].Scope = 2, appspec.ScopeCluster }, nil},
 	} {
 		db := spec{Name: "db", Image: "store", Volumes: []appspec.Volume{{Name: "data", Target: "/data"}}}
 		debug := spec{Name: "debug", Image: "store", Volumes: []appspec.Volume{{Name: "data", Target: "/data/"}}}

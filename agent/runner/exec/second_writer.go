@@ -37,12 +37,15 @@ func secondWriterError(running, volume string) error {
 		"name a command, or run 'orchctl stop %[2]s' first", fsm.ErrVolumeConflict, running, volume)
 }
 
-// mayBeSameServer reports whether two services run the same command of the same image. With another command, one is
-// a task of the application. The names of built images say nothing.
-func mayBeSameServer(a, b appspec.Spec) bool {
-	areBuilt := a.Pull == appspec.PullNever && b.Pull == appspec.PullNever
-	hasSameCommand := slices.Equal(a.Entrypoint, b.Entrypoint) && slices.Equal(a.Command, b.Command)
-	return hasSameCommand && (areBuilt || a.Image == b.Image)
+// mayBeSameServer reports whether a service's command may start the server of a running one. Another command of an
+// application's image is a task, such as a migration. That of a database, which is stop-first, may only add flags.
+func mayBeSameServer(s, running appspec.Spec) bool {
+	if s.RunOnce || s.Image != running.Image {
+		return false
+	}
+
+	hasSameCommand := slices.Equal(s.Entrypoint, running.Entrypoint) && slices.Equal(s.Command, running.Command)
+	return hasSameCommand || running.Rollout.Order == appspec.StopFirst
 }
 
 // withCommonMounts returns spec with only those volumes that both specs write to at the same path.
