@@ -31,6 +31,8 @@ type ExecRequest struct {
 	Revision uint64 `json:"revision,omitempty"`
 	// NoEntrypoint runs Command in a one-off container as it is. A node of 1.0.0 always does.
 	NoEntrypoint bool `json:"no_entrypoint,omitempty"`
+	// DiscardFiles keeps a one-off container from reporting the files that are removed with it.
+	DiscardFiles bool `json:"discard_files,omitempty"`
 
 	// Env, as NAME=VALUE, and WorkingDir override the container's. The values may be secrets, and are never logged.
 	Env        []string `json:"env,omitempty"`

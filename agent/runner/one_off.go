@@ -13,6 +13,7 @@ import (
 type OneOffCommand struct {
 	Words           []string // empty for the service's own entrypoint and command
 	KeepsEntrypoint bool
+	DiscardsFiles   bool // what it writes to a mount that keeps nothing is not reported
 	// Warn shows the user a text of one or more lines.
 	Warn func(text string)
 }
@@ -77,7 +78,9 @@ func (r *Runner) RunOneOff(ctx context.Context, row fsm.Container, command OneOf
 	}
 
 	var lost lostFiles
-	spec.AfterExit = func(id string) { lost = r.listLostFiles(ctx, revision, id) }
+	if !command.DiscardsFiles {
+		spec.AfterExit = func(id string) { lost = r.listLostFiles(ctx, revision, id) }
+	}
 
 	code, err := run(spec)
 	if lapsed := r.checkLeases(volumeKeys(revision.Spec, replica)); err == nil && lapsed != nil {

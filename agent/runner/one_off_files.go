@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"time"
 
 	"orch/agent/api"
 	"orch/agent/runner/written"
@@ -16,7 +15,8 @@ import (
 // it. The user is always told. Only uploads and databases fail the command, because a migration that has succeeded
 // may well rewrite a generated file.
 
-var errDataLost = errors.New("the command succeeded, but the uploads or databases that it wrote were not saved")
+var errDataLost = errors.New("the command succeeded, but the uploads or databases that it wrote were not saved: " +
+	"mount a volume for them, or pass --discard-files if they do not matter")
 
 // lostFiles is what a one-off container has written to its mounts that keep nothing.
 type lostFiles struct {
@@ -46,23 +46,14 @@ func (r *Runner) listLostFiles(ctx context.Context, revision fsm.Revision, id st
 		lost.err = err
 	}
 
+	// A path with only old files was unpacked, or an entrypoint has changed its owner. That is never an error.
+	lost.hasData = listing.NewestData.After(found.Created)
 	for _, p := range listing.Paths {
-		lost.add(p, found.Created)
+		if p.NewestTime.After(found.Created) || written.IsData(p) {
+			lost.paths = append(lost.paths, p)
+		}
 	}
 	return lost
-}
-
-// add records a path. One with only old files was unpacked, or an entrypoint has changed its owner. That is worth a
-// warning only for data, and never an error.
-func (l *lostFiles) add(p api.WrittenPath, created time.Time) {
-	isNew := p.NewestTime.After(created)
-	isData := written.IsData(p)
-	if isNew || isData {
-		l.paths = append(l.paths, p)
-	}
-	if isNew && isData {
-		l.hasData = true
-	}
 }
 
 // describe returns the warning for the user, or "". It quotes the names, which the container has chosen.

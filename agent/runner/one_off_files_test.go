@@ -9,7 +9,8 @@ import (
 )
 
 func TestOneOffReportsTheFilesThatAreRemovedWithIt(t *testing.T) {
-	for dir, want := range map[string]struct{ warns, fails bool }{
+	for dir, want := range map[string]struct{ discards, warns, fails bool }{
+		"uploads":   {discards: true},
 		"media":     {warns: true, fails: true},
 		"generated": {warns: true},
 		"tmp":       {},
@@ -17,9 +18,12 @@ func TestOneOffReportsTheFilesThatAreRemovedWithIt(t *testing.T) {
 		withWritingNode(t, sourceMarks, func(h *writingNode) {
 			var warning string
 			command := runner.OneOffCommand{Words: []string{"import"}, Warn: func(text string) { warning = text }}
+			command.DiscardsFiles = want.discards
 			_, err := h.runner.RunOneOff(h.t.Context(), h.row(1), command, func(s runner.Spec) (int, error) {
 				h.writeAfter(time.Second, dir)
-				s.AfterExit("one-off")
+				if s.AfterExit != nil {
+					s.AfterExit("one-off")
+				}
 				return 0, nil
 			})
 

@@ -139,6 +139,7 @@ func (e *Service) runOneOff(ctx context.Context, v *fsm.State, row fsm.Container
 	}()
 
 	command := runner.OneOffCommand{Words: req.Command, KeepsEntrypoint: keepsEntrypoint(v, sv.RevisionOf(row), req)}
+	command.DiscardsFiles = req.DiscardFiles
 	command.Warn = func(text string) { printWarning(session, text) }
 	code, err := e.Runner.RunOneOff(running, row, command, func(spec runner.Spec) (int, error) {
 		spec.Attach = &session

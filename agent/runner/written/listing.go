@@ -42,6 +42,8 @@ type Listing struct {
 	// HasDoubtfulFiles is set if a file was left out only because the latest start has written it. That start may have
 	// generated the file, or saved older data in it again.
 	HasDoubtfulFiles bool
+	// NewestData is when a listed upload or database was last modified. No command generates those again.
+	NewestData time.Time
 }
 
 // isWithin reports whether p is dir or lies below it.
@@ -90,6 +92,10 @@ func (l *Listing) Add(f File) error {
 	if l.Starts.wroteLatest(name, f) {
 		l.HasDoubtfulFiles = true
 		return nil
+	}
+
+	if isData(name) && f.Modified.After(l.NewestData) {
+		l.NewestData = f.Modified
 	}
 
 	found := l.pathFor(mount, name, f.Path)

@@ -12,8 +12,9 @@ func OneOffStarts(created time.Time) Starts {
 	return Starts{Created: created, FirstHealthy: created.Add(-afterHealthy)}
 }
 
-// IsData reports whether a path has uploads or a database, which no command generates again.
+// IsData reports whether the newest file of a path is an upload or a database.
 func IsData(p api.WrittenPath) bool {
-	name := strings.TrimPrefix(p.Newest, p.Target+"/")
-	return isUpload(name) || isDatabase(name)
+	return isData(strings.TrimPrefix(p.Newest, p.Target+"/"))
 }
+
+func isData(name string) bool { return isUpload(name) || isDatabase(name) }

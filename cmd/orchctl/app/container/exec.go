@@ -59,6 +59,7 @@ one. Use it to reverse a migration. 'orchctl history SERVICE' lists the revision
 	f.StringVar(&o.entrypoint, "entrypoint", "", "Replace the entrypoint with this `PROGRAM`, or remove it with ''")
 	f.Bool("rm", false, "Accepted for scripts; the container is always removed")
 	f.Uint64Var(&o.request.Revision, "revision", 0, "Use the image and environment of revision `N`")
+	apply.AddDiscardFilesFlag(cmd, &o.request.DiscardFiles)
 	return a.withExec(cmd, o)
 }
 
