@@ -15,8 +15,8 @@ import (
 // it. The user is always told. Only uploads and databases fail the command, because a migration that has succeeded
 // may well rewrite a generated file.
 
-var errDataLost = errors.New("the command succeeded, but the uploads or databases that it wrote were not saved: " +
-	"mount a volume for them, or pass --discard-files if they do not matter")
+var errDataLost = fmt.Errorf("%w: the command succeeded, but the uploads or databases that it wrote were not saved: "+
+	"mount a volume for them, or pass --discard-files if they do not matter", fsm.ErrVolumeConflict)
 
 // lostFiles is what a one-off container has written to its mounts that keep nothing.
 type lostFiles struct {

@@ -253,7 +253,7 @@ func (r *Runner) killOrKeep(ctx context.Context, c Container) error {
 		r.log.Warn("failed to list the files of a container", "container", c.Name, "reason", listErr)
 		o = keepOptions{reason: "its files could not be listed", unlessOneIsKept: true}
 	case listing.HasDoubtfulFiles:
-		o = keepOptions{reason: "the files that its latest start has written may hold data", unlessOneIsKept: true}
+		o = keepOptions{reason: "the files that a start has written may hold data", unlessOneIsKept: true}
 	case r.isReplacedByRepair(v, c):
 		o = keepOptions{reason: "a repair has replaced it", unlessOneIsKept: hasMounts}
 	default:

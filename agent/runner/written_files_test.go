@@ -243,6 +243,15 @@ func TestContainerWhoseLatestStartHasWrittenFilesIsKept(t *testing.T) {
 	})
 }
 
+func TestContainerWithUploadsFromItsFirstMinuteIsKept(t *testing.T) {
+	withWritingNode(t, sourceMarks, func(h *writingNode) {
+		h.writeAfter(time.Second, "uploads")
+		h.becomeHealthy()
+		h.wantListed("")
+		h.wantKept(h.replace())
+	})
+}
+
 func TestOnlyAContainerWithListedFilesPushesOutAKeptOne(t *testing.T) {
 	withWritingNode(t, sourceMarks, func(h *writingNode) {
 		h.becomeHealthy()

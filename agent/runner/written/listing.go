@@ -40,7 +40,8 @@ type Listing struct {
 	Paths     []api.WrittenPath
 	uncovered int // how many of Paths are not covered
 	// HasDoubtfulFiles is set if a file was left out only because the latest start has written it. That start may have
-	// generated the file, or saved older data in it again.
+	// generated the file, or saved older data in it again. It is also set for an upload or a database from the time of
+	// the first start, when users may already have been at work.
 	HasDoubtfulFiles bool
 	// NewestData is when a listed upload or database was last modified. No command generates those again.
 	NewestData time.Time
@@ -86,7 +87,15 @@ func (l *Listing) MayList(p string) bool {
 func (l *Listing) Add(f File) error {
 	mount, name := l.locate(f.Path)
 	isMarker := f.Size == 0 && !isUpload(name) // such as a heartbeat
-	if isMarker || l.Starts.wroteFirst(name, f) || !l.MayList(f.Path) {
+	if isMarker {
+		return nil
+	}
+	if l.Starts.wroteFirst(name, f) {
+		isNewData := f.Modified.After(l.Starts.Created) && isData(name) && l.MayList(f.Path)
+		l.HasDoubtfulFiles = l.HasDoubtfulFiles || isNewData
+		return nil
+	}
+	if !l.MayList(f.Path) {
 		return nil
 	}
 	if l.Starts.wroteLatest(name, f) {
