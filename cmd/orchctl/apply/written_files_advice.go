@@ -92,7 +92,8 @@ func (w WrittenFiles) explain() string {
 	}
 	writeList("files that these containers have written would be lost:", found)
 	writeList("To keep them, copy them to the directory of the Compose file:", commands)
-	writeList("Several containers have written to the same paths, so merge these with the first copy:", toMerge)
+	writeList("Several containers have written to the same paths, so merge these with the first copy,\n"+
+		"and then delete them, or the next image may get them:", toMerge)
 	writeList("Then mount them, and run 'orchctl apply --import-data':", mounts)
 	writeList("No volume can hold these without hiding source code. Make the program write to a mounted directory,\n"+
 		"move the copies there, and apply with --import-data and --discard-files:", unmountable)
