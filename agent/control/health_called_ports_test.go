@@ -122,7 +122,11 @@ func (c *callersCluster) servesCallers(v *fsm.State) bool {
 		listens, _, _ := c.listensOnPort(c.t.Context(), row, calledPort)
 		return !listens
 	}
-	return len(v.Rotation("acts")) > 0 && !slices.ContainsFunc(v.Rotation("acts"), isClosed)
+	hasClosed := slices.ContainsFunc(v.Rotation("acts"), isClosed)
+
+	// The network is live, so a container of an outdated view may have been drained and stopped since.
+	isOutdated := c.View().Applied != v.Applied
+	return len(v.Rotation("acts")) > 0 && (!hasClosed || isOutdated)
 }
 
 func TestSlowServerGetsNoCallsUntilItListens(t *testing.T) {
