@@ -26,7 +26,7 @@ func downContainerSnapshot() *State {
 
 func stoppedContainerSnapshot() *State {
 	s := downContainerSnapshot()
-	s.Services[0].KeptStopped = []StoppedContainer{{Number: 2, Node: "n1", Port: 8001, Build: 1}}
+	s.Services[0].KeptStopped = []StoppedContainer{{Number: 2, Node: "n1", Port: 8001, Build: 1, ImageData: "/store"}}
 	return s
 }
 

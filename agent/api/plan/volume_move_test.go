@@ -11,7 +11,7 @@ import (
 func TestAbandonSaysWhereTheStandbyCopyGoes(t *testing.T) {
 	v := restorableState(t)
 	for key, hasCopy := range map[string]bool{"data": true, "cache": false} {
-		plan, err := Move(v, fsm.MoveVolume{Key: key, Seen: v.Applied, To: "n2", Abandon: true})
+		plan, err := Move(v, fsm.MoveVolume{Key: key, Seen: v.Applied, To: "n2", Abandon: true, By: "ann"})
 		if err != nil || strings.HasSuffix(plan.KeptCopy, "of n3") != hasCopy {
 			t.Errorf("volume %s: kept copy = %q, %v; want one on n3 = %t", key, plan.KeptCopy, err, hasCopy)
 		}
