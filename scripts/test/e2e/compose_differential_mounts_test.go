@@ -180,7 +180,7 @@ func TestMountsNeverLockOutTheContainersUser(t *testing.T) {
 	for _, check := range []struct{ service, use, files, want string }{
 		{"other", "touch /empty/new /site/new /site/compiled/new; cat /conf/private /id_app /id_own",
 			"/empty /conf/public /conf/private /site /id_app /id_own",
-			"770 4242:1000, 644 1234:1234, 600 4242:1000, 755 4242:1000, 600 4242:1000, 600 4242:4242, "},
+			"770 1000:4242, 644 1234:1234, 600 4242:1000, 755 4242:1000, 600 4242:1000, 600 4242:4242, "},
 		{"restricted", "touch /site/new; echo >>/site/index.php; cat /id_app", "/id_app", "600 0:1000, "},
 		{"declared", "cat /token", "/token", "440 999:998, "},
 	} {
