@@ -208,7 +208,8 @@ func TestAdviceKeepsTheFilesOfReplicasApart(t *testing.T) {
 	clitest.WantError(t, s.wantRefusal("restart", "web"), "orchctl cp web/2:/srv/db ./site/db ",
 		"mkdir -p ./web-1-files/srv && orchctl cp web/1:/srv/db ./web-1-files/srv/db ",
 		"orchctl cp web/1:/srv/db-wal ./web-1-files/srv/db-wal ",
-		"orchctl cp web/3:/srv/other.json ./site/other.json ", "first copy: ./web-1-files No volume")
+		"orchctl cp web/3:/srv/other.json ./site/other.json ", "first copy, and then delete them",
+		"get them: ./web-1-files No volume")
 }
 
 func TestAdviceInASubdirectoryCopiesToTheProject(t *testing.T) {
