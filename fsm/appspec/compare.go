@@ -25,6 +25,7 @@ func (s Spec) containerConfig() Spec {
 	s.PortBase = 0
 	s.PublicPort = 0
 	s.Ports = nil
+	s.ClientAddress = nil
 	s.Private = false
 	s.Aliases = nil
 	s.SharedWith = nil

@@ -88,6 +88,8 @@ type Spec struct {
 	PublicPort int `json:"public_port,omitempty" yaml:"public_port,omitempty" level:"8"`
 	// Ports are TCP ports that every node forwards to the containers.
 	Ports []PublishedPort `json:"ports,omitempty" yaml:"ports,omitempty" level:"13"`
+	// ClientAddress says whether containers see the client's own address on the published TCP ports.
+	ClientAddress *bool `json:"client_address,omitempty" yaml:"client_address,omitempty" level:"23"`
 	// Aliases are further names by which containers reach the service.
 	Aliases []string `json:"aliases,omitempty" yaml:"aliases,omitempty" level:"13"`
 	Volumes []Volume `json:"volumes,omitempty" yaml:"volumes,omitempty"`
@@ -102,6 +104,9 @@ type Spec struct {
 	Nodes  map[string]string `json:"nodes,omitempty" yaml:"nodes,omitempty" level:"8"`
 	Files  []File            `json:"files,omitempty" yaml:"files,omitempty" level:"8"`
 	Mounts []Mount           `json:"mounts,omitempty" yaml:"mounts,omitempty" level:"8"`
+
+	// Certificates are certificates of the cluster that its containers get as files.
+	Certificates []CertificateMount `json:"certificates,omitempty" yaml:"certificates,omitempty" level:"23"`
 
 	// Bundles are directories and files that orchctl has uploaded for a Compose file.
 	Bundles []Bundle `json:"bundles,omitempty" yaml:"bundles,omitempty" level:"13"`

@@ -123,6 +123,7 @@ func (s Spec) Validate() error {
 	s.checkContainerSettings(check)
 	s.checkContainerOptions(check)
 	s.checkFiles(check)
+	s.checkCertificates(check)
 
 	for i, r := range s.Routes {
 		checkPath(fmt.Sprintf("routes[%d]", i), r)
