@@ -89,6 +89,7 @@ func (n *Node) workTasks(l nodeListeners) []task {
 		{"https", n.serveHTTPS},
 		{"service discovery", n.runDiscovery},
 		{"port redirect", n.network.Redirect.Run},
+		{"client addresses", n.network.Clients.Run},
 		{"project networks", n.network.RunProjectNetworks},
 		{"forbidden calls", n.network.RunCalls},
 		{"forget removed", n.forgetRemoved},

@@ -97,8 +97,10 @@ type Config struct {
 	// NetHTTP serves every connection with net/http. That path is the reference that the proxy's
 	// native HTTP/1.1 path is tested against. Rows that use HTTP/2 always take it.
 	NetHTTP bool
-	// Nodes reaches the undeclared ports of containers on other nodes. It may be nil.
+	// Nodes reaches containers through their own nodes. It may be nil.
 	Nodes Nodes
+	// ClientAddresses serves Service.ClientAddress. If it is nil, this node lacks the rights.
+	ClientAddresses ClientAddresses
 	// IsLocalPeer reports whether a peer may use service discovery addresses. If it is nil, all may.
 	IsLocalPeer func(netip.Addr) bool
 	// IsClosedPeer reports whether a peer may connect only to service discovery addresses. It may be nil.

@@ -36,6 +36,10 @@ type destination struct {
 	inside netip.AddrPort
 	// redirected means that the client's destination is not the connection's local address.
 	redirected bool
+	// keepsClient means that only the container's own node may connect to it. That node dials from client, which is
+	// invalid for a client on this host.
+	keepsClient bool
+	client      netip.Addr
 }
 
 // listenerDestination returns the listener that l wraps, and what l determines about its connections.

@@ -87,7 +87,7 @@ func (rs *requestState) connectReplica(ctx context.Context, d destination) (*tar
 			return nil, errNoUpstream
 		}
 		rs.service = rs.routing.services[d.service]
-		tc, err := rs.proxy.dialReplica(ctx, d, r)
+		tc, err := rs.proxy.dialReplica(ctx, rs.service, d, r)
 		if err == nil || r.Lost {
 			return tc, err
 		}
@@ -97,14 +97,14 @@ func (rs *requestState) connectReplica(ctx context.Context, d destination) (*tar
 	}
 }
 
-func (p *Proxy) dialReplica(ctx context.Context, d destination, r *replica) (*targetConn, error) {
+func (p *Proxy) dialReplica(ctx context.Context, s *service, d destination, r *replica) (*targetConn, error) {
 	if r.Generation == 0 {
 		return nil, errNoUpstream
 	}
 	if !r.slots.claim(unlimited) {
 		return nil, errBusy
 	}
-	stream, err := p.dialTarget(ctx, d.service, r.Target, d.port)
+	stream, err := p.dialTarget(ctx, s, r.Target, d)
 	if err != nil {
 		r.slots.release()
 		return nil, err
@@ -112,7 +112,7 @@ func (p *Proxy) dialReplica(ctx context.Context, d destination, r *replica) (*ta
 	return &targetConn{container: r.container(d.service), stream: stream, slots: r.slots, lost: r.lost}, nil
 }
 
-// localTarget returns the container of this node that another node wants to connect to.
+// localTarget returns the container of this node that a connection is for.
 func (p *Proxy) localTarget(s *service, to ContainerPort) (Target, bool) {
 	matches := func(t Target) bool {
 		return t.Node == p.cfg.Node && t.Number == to.Number && t.Generation == to.Generation

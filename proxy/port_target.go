@@ -39,7 +39,9 @@ type ContainerPort struct {
 	Service    string
 	Number     int
 	Generation uint64
-	Port       int
+	Port       int // 0 means the declared one, of a row in rotation
+	// Client, if valid, is the address that the container must see.
+	Client netip.Addr
 }
 
 // ErrPortClosed means that a container runs, but cannot be reached on a port. Unlike other errors,
@@ -176,12 +178,21 @@ func (rs *requestState) connectTarget(ctx context.Context, d destination) (*targ
 			return nil, nil
 		}
 
-		tc, err := rs.proxy.tryTargets(ctx, s, cmp.Or(d.port, s.Port))
+		onPort := d
+		onPort.port = cmp.Or(d.port, s.Port)
+		tc, err := rs.proxy.tryTargets(ctx, s, onPort)
 		if err == nil {
 			return tc, nil
 		}
 		if err != errBusy && s.staysDown(rs.proxy.cfg.Hold) {
 			return nil, err
+		}
+
+		if errors.Is(err, errNoHandOff) {
+			if err := rs.waitForHandOff(ctx); err != nil {
+				return nil, err
+			}
+			continue
 		}
 
 		policy := failIfClosed
@@ -195,14 +206,14 @@ func (rs *requestState) connectTarget(ctx context.Context, d destination) (*targ
 }
 
 // tryTargets tries each candidate once. It returns ErrPortClosed only if all of them did.
-func (p *Proxy) tryTargets(ctx context.Context, s *service, port int) (*targetConn, error) {
+func (p *Proxy) tryTargets(ctx context.Context, s *service, d destination) (*targetConn, error) {
 	var failure error
 	for _, t := range s.targets.candidates() {
 		if !t.slots.claim(unlimited) {
 			failure = errBusy
 			continue
 		}
-		stream, err := p.dialTarget(ctx, s.Name, t.Target, port)
+		stream, err := p.dialTarget(ctx, s, t.Target, d)
 		if err == nil {
 			return &targetConn{container: t.container(s.Name), stream: stream, slots: t.slots}, nil
 		}
@@ -214,23 +225,37 @@ func (p *Proxy) tryTargets(ctx context.Context, s *service, port int) (*targetCo
 	return nil, cmp.Or[error](failure, errNoUpstream)
 }
 
-func (p *Proxy) dialTarget(ctx context.Context, service string, t Target, port int) (Stream, error) {
+// dialTarget connects to the port of d, through the container's node.
+func (p *Proxy) dialTarget(ctx context.Context, s *service, t Target, d destination) (stream Stream, err error) {
+	to := ContainerPort{Service: s.Name, Number: t.Number, Generation: t.Generation, Port: d.port, Client: d.client}
 	if t.Node == p.cfg.Node {
-		return p.dialBridge(ctx, t.IP, port)
+		stream, err = p.dialLocal(ctx, s, to)
+	} else {
+		stream, err = p.dialThroughNode(ctx, t.Node, to)
 	}
+	if err != nil && d.keepsClient {
+		return nil, handOffError(err)
+	}
+	return stream, err
+}
+
+func (p *Proxy) dialThroughNode(ctx context.Context, node string, to ContainerPort) (Stream, error) {
 	if p.cfg.Nodes == nil {
 		return nil, ErrPortClosed
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.DialTimeout+nodeDialTimeout)
 	defer cancel()
-	return p.cfg.Nodes.DialContainer(ctx, t.Node, ContainerPort{service, t.Number, t.Generation, port})
+	return p.cfg.Nodes.DialContainer(ctx, node, to)
 }
 
-func (p *Proxy) dialBridge(ctx context.Context, ip netip.Addr, port int) (Stream, error) {
-	if !ip.IsValid() {
-		return nil, fmt.Errorf("%w: its node cannot reach it directly, as with rootless Docker", ErrPortClosed)
+// dialLocal connects to a container of this node.
+func (p *Proxy) dialLocal(ctx context.Context, s *service, to ContainerPort) (Stream, error) {
+	addr, isDirect, err := p.localAddress(s, to)
+	if err != nil {
+		return nil, err
 	}
-	conn, err := p.connect(ctx, "tcp", netip.AddrPortFrom(ip, uint16(port)).String())
+
+	conn, err := p.connectFrom(ctx, s, to.Client, addr, isDirect)
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		return nil, ErrPortClosed
 	}
@@ -238,6 +263,27 @@ func (p *Proxy) dialBridge(ctx context.Context, ip netip.Addr, port int) (Stream
 		return nil, err
 	}
 	return conn.(*net.TCPConn), nil
+}
+
+// localAddress returns where a port of a container on this node is. isDirect is like Row.Direct.
+func (p *Proxy) localAddress(s *service, to ContainerPort) (addr string, isDirect bool, err error) {
+	if to.Port == 0 { // during an update, rows differ in their declared port
+		for _, r := range s.Rows {
+			if r.Node == p.cfg.Node && r.Number == to.Number && r.Generation == to.Generation {
+				return r.Addr, r.Direct, nil
+			}
+		}
+		return "", false, ErrNoTarget
+	}
+
+	target, ok := p.localTarget(s, to)
+	if !ok {
+		return "", false, ErrNoTarget
+	}
+	if !target.IP.IsValid() {
+		return "", false, fmt.Errorf("%w: its node cannot reach it directly, as with rootless Docker", ErrPortClosed)
+	}
+	return netip.AddrPortFrom(target.IP, uint16(to.Port)).String(), true, nil
 }
 
 // Stream is a connection that supports half-close.
@@ -273,11 +319,18 @@ func (c *clientConn) proxyToTarget(state *requestState, d destination, tc *targe
 		return false
 	}
 	defer tc.close()
-	defer p.closeWhenGone(tc.container, tc.stream, c.sock)()
 
-	if d.replica == 0 { // readiness does not apply to a replica's own address
-		c.attachTarget(tc)
-	}
+	c.relayToTarget(tc)
+	state.servedBy = tc.slots
+	p.recordRequest(state, http.StatusOK, methodTCP, "", c.peer.ip, "")
+	return true
+}
+
+// relayToTarget copies data between the client and a container, and closes the client's connection.
+func (c *clientConn) relayToTarget(tc *targetConn) {
+	p := c.proxy
+	defer p.closeWhenGone(tc.container, tc.stream, c.sock)()
+	c.attachTarget(tc)
 
 	conn := c.conn
 	if secure, ok := conn.(*tlsConn); ok {
@@ -295,10 +348,6 @@ func (c *clientConn) proxyToTarget(state *requestState, d destination, tc *targe
 	if client, ok := conn.(*net.TCPConn); ok {
 		p.relay(c.ctx, client, tc.stream)
 	}
-
-	state.servedBy = tc.slots
-	p.recordRequest(state, http.StatusOK, methodTCP, "", c.peer.ip, "")
-	return true
 }
 
 // RelayToContainer serves another node's connection to a container of this node. Once the container
@@ -317,12 +366,7 @@ func (p *Proxy) RelayToContainer(ctx context.Context, to ContainerPort, accept f
 		return ErrNoTarget
 	}
 
-	target, ok := p.localTarget(s, to)
-	if !ok {
-		return ErrNoTarget
-	}
-
-	container, err := p.dialBridge(ctx, target.IP, to.Port)
+	container, err := p.dialLocal(ctx, s, to)
 	if err != nil {
 		return err
 	}

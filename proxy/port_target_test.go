@@ -122,7 +122,12 @@ func TestNodeRelaysOnlyToItsOwnContainers(t *testing.T) {
 	port := echoPort(t, 1)
 	other := Target{Number: 2, Generation: 1, Node: "n3", IP: loopbackIP}
 	p := startProxy(t, "n2", &turnCounter{}, targetTable(1, 5432, localTarget("n2"), other))
-	for _, to := range []ContainerPort{{"web", 1, 1, port}, {"db", 1, 2, port}, {"db", 2, 1, port}} {
+	for _, to := range []ContainerPort{
+		{Service: "web", Number: 1, Generation: 1, Port: port},
+		{Service: "db", Number: 1, Generation: 2, Port: port},
+		{Service: "db", Number: 2, Generation: 1, Port: port},
+		{Service: "db", Number: 1, Generation: 1}, // it is not in rotation
+	} {
 		err := p.RelayToContainer(t.Context(), to, func() (Stream, error) { return nil, errors.New("connected") })
 		if !errors.Is(err, ErrNoTarget) {
 			t.Errorf("%+v: err = %v, want ErrNoTarget", to, err)
@@ -133,7 +138,7 @@ func TestNodeRelaysOnlyToItsOwnContainers(t *testing.T) {
 func TestShutdownEndsRelays(t *testing.T) {
 	remote := &relayNode{testProxy: startProxyWith(t, Config{Node: "n2", DrainTimeout: 50 * time.Millisecond}, &turnCounter{},
 		targetTable(1, 5432, localTarget("n2")))}
-	stream, err := remote.DialContainer(t.Context(), "n2", ContainerPort{"db", 1, 1, echoPort(t, 1)})
+	stream, err := remote.DialContainer(t.Context(), "n2", ContainerPort{Service: "db", Number: 1, Generation: 1, Port: echoPort(t, 1)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -61,6 +61,8 @@ type Service struct {
 	Port int `json:"Port,omitzero"`
 	// Targets serve the other ports.
 	Targets []Target `json:"Targets,omitempty"`
+	// ClientAddress applies to the published ports that are proxied as plain TCP.
+	ClientAddress ClientAddressMode `json:"ClientAddress,omitzero"`
 
 	// Readiness is true if the service has a readiness check. Connections to a container that is no
 	// longer one of Rows or a ready Target are then closed after Drain, or at once if its node is

@@ -30,13 +30,14 @@ func (c *clientConn) serveTCP(s *service, to destination, peer *net.TCPAddr) boo
 		return false
 	}
 
+	to = c.withClient(to, s)
 	state := &requestState{proxy: c.proxy, client: c, service: s, listenerService: s.Name, start: time.Now()}
 	if bypasses && c.proxyToTarget(state, to, prepared) {
 		return true
 	}
 
 	if s.TCP {
-		c.proxyTCP(state)
+		c.proxyTCP(state, to)
 	}
 
 	return s.TCP
@@ -45,7 +46,7 @@ func (c *clientConn) serveTCP(s *service, to destination, peer *net.TCPAddr) boo
 // proxyTCP connects the client to the row whose turn it is, or to the next one that accepts, and
 // copies data both ways until both sides have closed. The connection counts as one in-flight
 // request on that row.
-func (c *clientConn) proxyTCP(state *requestState) {
+func (c *clientConn) proxyTCP(state *requestState, to destination) {
 	c.detached.Store(true) // a drain does not interrupt it before the drain timeout
 
 	p := c.proxy
@@ -60,20 +61,47 @@ func (c *clientConn) proxyTCP(state *requestState) {
 		p.recordRequest(state, code, methodTCP, "", c.peer.ip, "")
 	}()
 
-	rc, err := c.dialAnyUpstream(state)
+	var err error
+	if to.keepsClient {
+		err = c.relayThroughNode(state, to)
+	} else {
+		err = c.relayDirectly(state)
+	}
 	if err != nil {
 		code, state.clientAtFault = responseFor(err).status, responseFor(err).blamesClient()
 		state.noteRefusedConnection(responseFor(err))
 		c.resetConn()
-		return
+	}
+}
+
+// relayDirectly returns an error if no row has accepted the connection.
+func (c *clientConn) relayDirectly(state *requestState) error {
+	rc, err := c.dialAnyUpstream(state)
+	if err != nil {
+		return err
 	}
 	defer rc.Close()
 	defer c.conn.Close()
 
 	state.servedBy = state.upstream
 	c.attachUpstream(rc) // so that a shutdown aborts both connections
-	defer p.closeWhenGone(rc.row.container(), rc, c.sock)()
+	defer c.proxy.closeWhenGone(rc.row.container(), rc, c.sock)()
 	c.copyBothWays(rc)
+	return nil
+}
+
+// relayThroughNode is like relayDirectly, for a container that must see its client.
+func (c *clientConn) relayThroughNode(state *requestState, to destination) error {
+	c.clearInterrupt()
+	tc, err := state.connectRow(c.ctx, to)
+	if err != nil {
+		return err
+	}
+	defer tc.stream.Close()
+
+	state.servedBy = state.upstream
+	c.relayToTarget(tc)
+	return nil
 }
 
 // noteRefusedConnection records why a TCP connection is reset, unless its client has left.

@@ -41,12 +41,16 @@ var errStaleConn = errors.New("the idle connection is stale")
 // on the row.
 func (p *Proxy) connect(ctx context.Context, network, addr string) (net.Conn, error) {
 	c, err := p.openSocket(ctx, network, addr)
-	if err == nil {
-		return c, nil
+	if err != nil {
+		return nil, p.dialError(ctx, network, err)
 	}
+	return c, nil
+}
+
+func (p *Proxy) dialError(ctx context.Context, network string, err error) error {
 	for _, shortage := range [...]error{syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.EADDRNOTAVAIL} {
 		if errors.Is(err, shortage) {
-			return nil, errNodeResources
+			return errNodeResources
 		}
 	}
 	var timeout net.Error
@@ -54,7 +58,7 @@ func (p *Proxy) connect(ctx context.Context, network, addr string) (net.Conn, er
 		p.metrics.countLimit(limitDial)
 		err = &net.OpError{Op: "dial", Net: network, Err: errDialTimeout} // distinguishes this from a response timeout
 	}
-	return nil, err
+	return err
 }
 
 var errDialTimeout = errors.New("connection attempt timed out")

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"strconv"
 	"sync"
@@ -17,7 +18,9 @@ type ContainerPort struct {
 	Service    string
 	Number     int
 	Generation uint64
-	Port       int
+	Port       int // 0 means the declared one
+	// Client, if valid, is the address that the container must see. Only nodes may set it.
+	Client netip.Addr
 }
 
 // PortStream is a connection between two nodes that carries one TCP connection to a container.
@@ -46,6 +49,10 @@ func (c *Client) DialContainer(ctx context.Context, to ContainerPort) (PortStrea
 		"service": {to.Service}, "number": {strconv.Itoa(to.Number)},
 		"generation": {strconv.FormatUint(to.Generation, 10)}, "port": {strconv.Itoa(to.Port)},
 	}
+	if to.Client.IsValid() {
+		q.Set("client", to.Client.String())
+	}
+
 	stream, err := openStream[PortStream](ctx, c, "/v1/node/container-port?"+q.Encode(), PortProtocol)
 	if remote := (*Error)(nil); errors.As(err, &remote) && remote.Code == CodePortClosed {
 		return nil, ErrPortClosed

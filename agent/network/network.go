@@ -37,6 +37,7 @@ type Network struct {
 	Discovery *discovery.Discovery // nil with the process engine
 	Firewall  *firewallSync
 	Redirect  *portRedirect // makes undeclared ports reachable
+	Clients   *clientAddresses
 	Tunnel    *wireguard.Tunnel
 
 	cfg    Config
@@ -56,6 +57,7 @@ func Open(cfg Config, m *cluster.Member) *Network {
 	n := &Network{cfg: cfg, member: m, views: m.Views}
 	n.projects, n.calls = openProjectNetworks(n), &callGuard{Network: n, log: newCallLog()}
 	n.Discovery, n.Tunnel = openDiscovery(n), newTunnel(n)
+	n.Clients = newClientAddresses(n)
 	n.Firewall = &firewallSync{
 		cfg: cfg, identity: m.Identity, views: m.Views, discoveryBlock: n.Discovery.Block(), publishedPorts: n.openPublishedPorts, log: cfg.Logger,
 		foreign: openForeignPorts(n),

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -22,7 +23,7 @@ var portRoutes = []route{
 }
 
 func (s *Server) relayToContainer(w http.ResponseWriter, r *http.Request) {
-	to, err := parseContainerPort(r)
+	to, err := parseRelayedPort(r)
 	if err == nil && (s.backend.PortRelay == nil || *s.backend.PortRelay == nil) {
 		err = fsm.ErrNoSuchRow
 	}
@@ -44,12 +45,26 @@ func (s *Server) relayToContainer(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func parseContainerPort(r *http.Request) (api.ContainerPort, error) {
+// parseRelayedPort also reads what only nodes may ask for: the declared port as 0, and the client's address.
+func parseRelayedPort(r *http.Request) (api.ContainerPort, error) {
+	to, err := parseContainerPort(r, 0)
+	client := r.URL.Query().Get("client")
+	if err != nil || client == "" {
+		return to, err
+	}
+
+	if to.Client, err = netip.ParseAddr(client); err != nil {
+		return to, fmt.Errorf("%w: invalid client=%.60q: expected an IP address", api.ErrBadRequest, client)
+	}
+	return to, nil
+}
+
+func parseContainerPort(r *http.Request, lowestPort int) (api.ContainerPort, error) {
 	number, numberErr := queryInt(r, "number")
 	generation, generationErr := queryInt(r, "generation")
 	port, portErr := queryInt(r, "port")
-	if portErr == nil && (port < 1 || port > 65535) {
-		portErr = fmt.Errorf("%w: invalid port=%d: expected 1 to 65535", api.ErrBadRequest, port)
+	if portErr == nil && (port < lowestPort || port > 65535) {
+		portErr = fmt.Errorf("%w: invalid port=%d: expected %d to 65535", api.ErrBadRequest, port, lowestPort)
 	}
 	return api.ContainerPort{Service: r.URL.Query().Get("service"), Number: number, Generation: uint64(generation), Port: port}, errors.Join(numberErr, generationErr, portErr)
 }
@@ -87,7 +102,7 @@ const (
 
 // forward carries one TCP connection to a container of a service. A revocation closes the connection.
 func (s *Server) forward(w http.ResponseWriter, r *http.Request) {
-	to, err := parseContainerPort(r)
+	to, err := parseContainerPort(r, 1)
 	to.Service = r.PathValue("name")
 	if err == nil && r.Header.Get("Upgrade") != api.PortProtocol {
 		err = fmt.Errorf("%w: invalid Upgrade header %.40q: expected %s", api.ErrBadRequest, r.Header.Get("Upgrade"), api.PortProtocol)

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -46,12 +47,13 @@ func TestDialContainer(t *testing.T) {
 		t.Cleanup(c.Close)
 		return c.DialContainer(t.Context(), to)
 	}
-	stream, err := dial(s.relayToContainer, api.ContainerPort{Service: "db", Number: 2, Generation: 3, Port: 7000})
+	stream, err := dial(s.relayToContainer, api.ContainerPort{Service: "db", Number: 2, Generation: 3, Port: 7000,
+		Client: netip.MustParseAddr("2001:db8::7")})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer stream.Close()
-	if got, err := io.ReadAll(stream); string(got) != "{db 2 3 7000}" {
+	if got, err := io.ReadAll(stream); string(got) != "{db 2 3 7000 2001:db8::7}" {
 		t.Errorf("read %q, %v, want the requested port", got, err)
 	}
 	for to, want := range map[api.ContainerPort]error{

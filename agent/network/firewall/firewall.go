@@ -2,7 +2,8 @@
 // local host, and blocks containers from reaching addresses such as a cloud's metadata service. It
 // owns one iptables chain (ip6tables for an IPv6 address), named after the cluster and the node,
 // and the jumps to that chain. Redirect owns further chains, which make every port of a service
-// address reachable, and isolate projects.
+// address reachable, and isolate projects. TransparentDialer owns those that let a container see the
+// addresses of its TCP clients.
 //
 // The rules of the chain are replaced atomically, so no packet ever sees a partial set. They are
 // restored within one interval if another program flushes them. Like the containers, they outlive

@@ -15,6 +15,8 @@ type ownedChain struct {
 	ipv6                bool
 	// protects, if set, is a chain before whose first bypass a new jump goes, instead of at the top.
 	protects string
+	// staysFirst keeps the jump ahead of every rule of the parent, except for the jumps of other nodes.
+	staysFirst bool
 
 	applied     appliedChain
 	lastListing listingCache
@@ -33,7 +35,7 @@ func (c *ownedChain) ensure(ctx context.Context, rules []string) error {
 		return err
 	}
 
-	bypassed := t.firstBypass(c.parent, c.name) > 0
+	bypassed := t.firstBypass(c.parent, c.name) > 0 || (c.staysFirst && !t.isFirst(c.parent, c.name))
 	hasJump := t.reaches(c.parent, c.name) && t.countJumps(c.parent, c.name) == 1 && !bypassed
 	if applied && hasJump && slices.Equal(c.applied.listed, t[c.name]) {
 		c.lastListing.generation = generation
@@ -62,6 +64,9 @@ func (c *ownedChain) ensure(ctx context.Context, rules []string) error {
 }
 
 func (c *ownedChain) jumpPosition(t filterTable) int {
+	if c.staysFirst {
+		return 1
+	}
 	if c.protects != "" && t.countJumps(c.parent, c.name) == 0 {
 		return t.jumpPosition(c.parent, c.protects)
 	}

@@ -217,6 +217,7 @@ func (r *Redirect) mangleRules(unready []netip.AddrPort, iso *Isolation, queueWo
 func RemoveRedirect(ctx context.Context, block netip.Prefix) error {
 	nat, mangle, direct := redirectChains(block)
 	err := errors.Join(nat.remove(ctx), mangle.remove(ctx), direct.remove(ctx), newClosedChains(block).remove(ctx))
+	err = errors.Join(err, newReplyRules(block).remove(ctx))
 	if err != nil {
 		return fmt.Errorf("remove the firewall rules of the service addresses: %w", err)
 	}

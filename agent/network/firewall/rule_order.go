@@ -42,6 +42,13 @@ func (t filterTable) rulesBefore(parent, chain string) []string {
 	return t[parent][:max(0, slices.Index(t[parent], "-j "+chain))]
 }
 
+// isFirst reports whether only jumps to our own chains precede the jump to a chain.
+func (t filterTable) isFirst(parent, chain string) bool {
+	return !slices.ContainsFunc(t.rulesBefore(parent, chain), func(rule string) bool {
+		return !strings.HasPrefix(ruleTarget(rule), chainPrefix)
+	})
+}
+
 // firstBypass returns the rule number of the first bypass before the jump to a chain, or 0.
 func (t filterTable) firstBypass(parent, chain string) int {
 	if parent == chainDocker {

@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http/httptrace"
+	"sync"
 
 	"orch/agent/api"
 	"orch/agent/cluster"
+	"orch/agent/cluster/pki"
 	"orch/fsm"
 	"orch/proxy"
 )
@@ -14,6 +17,8 @@ import (
 // ContainerDialer implements proxy.Nodes over the nodes' API.
 type ContainerDialer struct {
 	Peers *cluster.Peers
+
+	handshakes handshakeLimiter
 }
 
 // DialContainer connects to any port of a container on another node.
@@ -22,11 +27,42 @@ func (d *ContainerDialer) DialContainer(ctx context.Context, node string, to pro
 	if err != nil {
 		return nil, err
 	}
+
+	if to.Client.IsValid() {
+		release, err := d.handshakes.acquire(ctx, node)
+		if err != nil {
+			return nil, err
+		}
+		defer release()
+		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { release() }})
+	}
+
 	stream, err := client.DialContainer(ctx, api.ContainerPort(to))
 	if errors.Is(err, api.ErrPortClosed) {
 		return nil, proxy.ErrPortClosed
 	}
 	return stream, err
+}
+
+// maxClientHandshakes limits the TLS handshakes with one node for outside clients. A burst of clients would otherwise
+// make that node drop handshakes, including those of the cluster's own requests.
+const maxClientHandshakes = pki.MaxHandshakes / 4
+
+// handshakeLimiter enforces maxClientHandshakes.
+type handshakeLimiter struct {
+	slots sync.Map // a chan struct{} for each node
+}
+
+// acquire waits for a slot. release may be called more than once.
+func (l *handshakeLimiter) acquire(ctx context.Context, node string) (release func(), err error) {
+	stored, _ := l.slots.LoadOrStore(node, make(chan struct{}, maxClientHandshakes))
+	slots := stored.(chan struct{})
+	select {
+	case slots <- struct{}{}:
+		return sync.OnceFunc(func() { <-slots }), nil
+	case <-ctx.Done():
+		return nil, fmt.Errorf("wait for other connections to node %s: %w", node, ctx.Err())
+	}
 }
 
 // PortRelay returns the other end of ContainerDialer.

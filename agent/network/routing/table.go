@@ -78,12 +78,23 @@ func Table(v *fsm.State, self string, restarts *LocalRestarts) proxy.Table {
 		p.CountBuilds = fsm.CountsBuilds(v, s)
 		p.WatchFirstResponse = fsm.WatchesFirstResponse(v, s)
 		p.RotateRounds = v.HasRegression(s)
+		p.ClientAddress = clientAddressMode(s)
 		addReadiness(&p, v, s)
 		addPreview(&p, v, s)
 		t.Services = append(t.Services, p)
 	}
 
 	return t
+}
+
+func clientAddressMode(s fsm.Service) proxy.ClientAddressMode {
+	switch {
+	case s.RequiresClientAddress():
+		return proxy.ClientAddressRequired
+	case s.KeepsClientAddress():
+		return proxy.ClientAddressOn
+	}
+	return proxy.ClientAddressOff
 }
 
 // isFirstStart reports whether a service is being rolled out, and no rollout of it has succeeded yet.

@@ -54,7 +54,7 @@ func (sr *Reporter) reportedImpairments() []api.Impairment {
 		provider = sr.DNSProvider()
 	}
 	return slices.Concat(sr.impairedDNSFailover(), network.ImpairedPublishedPorts(sr.Network.Discovery), sr.Network.Redirect.Impairments(),
-		sr.Volumes.Impairments(), sr.Network.ImpairedDockerRules(), provider)
+		sr.Network.Clients.Impairments(), sr.Volumes.Impairments(), sr.Network.ImpairedDockerRules(), provider)
 }
 
 // deadNodes reports the nodes that were declared dead.

@@ -120,7 +120,7 @@ func (sr *Reporter) Report() api.Report {
 	r.Public, r.Impaired = sr.PublicAddrs, sr.reportedImpairments()
 	r.Problems, r.TLS = sr.ownProblems(), sr.HTTPS.Report()
 	r.WireGuard, r.PublicAPI = sr.tunnelImpairments(), sr.publicAPIAddrs()
-	r.Notes, r.Measurements = sr.addressNotes(), sr.Measure()
+	r.Notes, r.Measurements = append(sr.addressNotes(), sr.Network.Clients.Notes()...), sr.Measure()
 	r.BindAddr, r.PortsDeferred = sr.BindAddr, sr.Deferral.Active()
 	r.EngineConfined = sr.EngineConfined != nil && sr.EngineConfined()
 	r.StateHashes, r.MemberList = sr.stateHashes(), sr.memberList()

@@ -69,7 +69,7 @@ func (d *Engine) bridgeAddr(nets map[string]*network.EndpointSettings, port stri
 			e = nets[name]
 		}
 	}
-	if e != nil && e.IPAddress != "" && !d.isRootless() {
+	if e != nil && e.IPAddress != "" && !d.IsRootless() {
 		return net.JoinHostPort(e.IPAddress, port)
 	}
 	return ""
@@ -148,10 +148,11 @@ func (d *Engine) fromSummary(s container.Summary) (engine.Container, bool) {
 		return c, true
 	}
 
-	return c, c.HostPort != 0 && (c.Addr != "" || d.isRootless())
+	return c, c.HostPort != 0 && (c.Addr != "" || d.IsRootless())
 }
 
-func (d *Engine) isRootless() bool {
+// IsRootless reports whether the engine was rootless when it last responded.
+func (d *Engine) IsRootless() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.rootless

@@ -126,7 +126,7 @@ func TestDockerFindsTheListenerOfAContainer(t *testing.T) {
 				t.Errorf("Listens = %t, %t, want %t, true", listens, known, isServer)
 			}
 			testutil.WaitFor(t, "only a server answers at the container's address", func() bool {
-				return answersSYN(netip.AddrPortFrom(process.addr, 8000)) == (isServer && !d.isRootless())
+				return answersSYN(netip.AddrPortFrom(process.addr, 8000)) == (isServer && !d.IsRootless())
 			})
 		})
 	}
