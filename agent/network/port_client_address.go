@@ -32,7 +32,9 @@ func newClientAddresses(n *Network) *clientAddresses {
 	c := &clientAddresses{network: n}
 	if block := n.Discovery.Block(); block.IsValid() && !n.cfg.FirewallOff {
 		c.dialer = firewall.NewTransparentDialer(firewall.TransparentConfig{
-			ServiceRange: block, Wanted: func() bool { return len(c.servedServices()) > 0 }, Logger: n.cfg.Logger,
+			ServiceRange: block, Logger: n.cfg.Logger,
+			Wanted: func() bool { return len(c.servedServices()) > 0 },
+			IsPeer: func(a netip.Addr) bool { return slices.Contains(c.hostAddresses().peers, a) },
 		})
 	}
 	return c
@@ -140,14 +142,16 @@ func (c *clientAddresses) hostAddresses() hostAddresses {
 		if addrs, err := netlink.AddrList(nil, netlink.FAMILY_ALL); err == nil { // otherwise the last list is better
 			c.host = newHostAddresses(addrs)
 		}
+		c.host.peers = c.network.Firewall.peerAddrs()
 	}
 	return c.host
 }
 
-// hostAddresses are the addresses that no outside client of this host can have.
+// hostAddresses tell the clients of this host apart.
 type hostAddresses struct {
 	bridges []netip.Prefix // the subnets of containers
 	ownIPv6 []netip.Addr
+	peers   []netip.Addr // the nodes
 }
 
 // containerBridge matches the names of Docker's default bridge, of our projects' bridges, and of Docker's others.

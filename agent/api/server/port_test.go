@@ -228,3 +228,17 @@ func TestForwardWaitsDuringAPlannedPause(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyANodeNamesAClient(t *testing.T) {
+	request := func(query string) *http.Request { return httptest.NewRequest(http.MethodGet, "/?"+query, nil) }
+
+	if to, err := parseContainerPort(request("port=25&client=203.0.113.7"), 1); err != nil || to.Client.IsValid() {
+		t.Errorf("a user's port = %v, %v, want one without a client", to, err)
+	}
+	if to, err := parseRelayedPort(request("port=0&client=203.0.113.7")); err != nil || !to.Client.IsValid() {
+		t.Errorf("a node's port = %v, %v, want one with the client", to, err)
+	}
+	if _, err := parseRelayedPort(request("port=25&client=mail")); !errors.Is(err, api.ErrBadRequest) {
+		t.Errorf("an invalid client: err = %v, want ErrBadRequest", err)
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"net/netip"
 	"sync"
@@ -37,6 +38,8 @@ type TransparentConfig struct {
 	ServiceRange netip.Prefix
 	// Wanted reports whether to set the rules before the first client arrives.
 	Wanted func() bool
+	// IsPeer reports whether a client is a node, which also connects to the containers' host ports.
+	IsPeer func(netip.Addr) bool
 	// Interval is the time between checks of the rules. The default is 2 s.
 	Interval time.Duration
 	Logger   *slog.Logger
@@ -128,12 +131,37 @@ func (t *TransparentDialer) Dial(ctx context.Context, d net.Dialer, from netip.A
 		return nil, err
 	}
 
-	d.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(from, 0))
 	d.Control = func(_, _ string, raw syscall.RawConn) (err error) {
 		controlErr := raw.Control(func(fd uintptr) { err = makeTransparent(int(fd), t.rules.dialMark) })
 		return cmp.Or(controlErr, err)
 	}
+	if t.cfg.IsPeer(from) {
+		return dialForPeer(ctx, d, from, to)
+	}
+
+	d.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(from, 0))
 	return d.DialContext(ctx, "tcp4", to)
+}
+
+// The source ports for a client that is a node, and how many of them one connection tries.
+const (
+	firstPeerPort, lastPeerPort = 10000, 32767
+	maxPeerPortAttempts         = 32
+)
+
+// dialForPeer stays below Linux's ephemeral ports. If a node's direct connection to the container had the same
+// port, the kernel would deliver its replies to our socket, whatever their mark (early demultiplexing).
+func dialForPeer(ctx context.Context, d net.Dialer, from netip.Addr, to string) (conn net.Conn, err error) {
+	for range maxPeerPortAttempts {
+		port := firstPeerPort + rand.N[uint16](lastPeerPort-firstPeerPort+1)
+		d.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(from, port))
+
+		conn, err = d.DialContext(ctx, "tcp4", to)
+		if !errors.Is(err, unix.EADDRINUSE) && !errors.Is(err, unix.EADDRNOTAVAIL) {
+			break
+		}
+	}
+	return conn, err
 }
 
 func (t *TransparentDialer) waitForRules(ctx context.Context, timeout time.Duration) error {
@@ -154,11 +182,12 @@ func (t *TransparentDialer) waitForRules(ctx context.Context, timeout time.Durat
 	}
 }
 
-// makeTransparent also leaves the choice of a port to connect, which can use a port once for each container.
+// makeTransparent also lets the socket share its port with connections to other containers, and with listeners.
 func makeTransparent(fd int, mark uint32) error {
 	return errors.Join(
 		unix.SetsockoptInt(fd, unix.SOL_IP, unix.IP_TRANSPARENT, 1),
 		unix.SetsockoptInt(fd, unix.SOL_IP, unix.IP_BIND_ADDRESS_NO_PORT, 1),
+		unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1),
 		unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_MARK, int(mark)),
 	)
 }
@@ -190,7 +219,6 @@ func (r *replyRules) ensure(ctx context.Context) error {
 		dialed + " -j ACCEPT",
 	})
 
-	// The socket match would also take the replies of a client's direct connection that has the same ports.
 	mangleErr := r.mangle.ensure(ctx, []string{fmt.Sprintf("-i %s -m connmark --mark %#x -j MARK --set-mark %#x",
 		allBridges(defaultBridge), r.dialMark, r.replyMark)})
 
