@@ -15,7 +15,7 @@ import (
 // that address, so other nodes hand the connection to it, as for an undeclared port. They never connect directly
 // instead, because the client would then appear with a private address.
 
-// ClientAddressMode says whether the containers of a service see the clients of its published TCP ports.
+// ClientAddressMode selects the address that containers see on the published TCP ports of their service.
 type ClientAddressMode string
 
 const (
