@@ -120,6 +120,15 @@ func imagePinner(eng containerEngine) func(context.Context, string, string, map[
 	return d.PinImage
 }
 
+// certificateEngine returns nil for processes, which have no mounts.
+func certificateEngine(eng containerEngine) runner.CertificateEngine {
+	d, ok := eng.(*docker.Engine)
+	if !ok {
+		return nil
+	}
+	return d
+}
+
 // keptStore returns nil for processes, which have no files of their own.
 func keptStore(eng containerEngine) runner.KeptStore {
 	d, ok := eng.(*docker.Engine)

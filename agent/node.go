@@ -198,6 +198,7 @@ func (n *Node) wireContainers(eng containerEngine) {
 		FileFinder: fileFinder(eng), StartsDir: filepath.Join(cfg.DataDir, datadir.StartsDir),
 		Classify: classifyEngineError, PrepareVolumes: n.volumes.Prepare, IsLeaderless: m.Views.LeaderLost, AddrChanged: n.restarts.Record,
 		ExtractBundle: n.mounts.Store.Extract, Logger: cfg.Logger, Registry: cfg.Registry,
+		CertificateEngine: certificateEngine(eng), CertificatePEM: n.certificates.PEM,
 		HasData: n.volumes.Store.HasData, HasDataAt: n.volumes.Store.HasDataAt,
 		Pauser: eng, Watchdog: n.volumes.Leases, RoutedView: m.Views.View,
 	}, cluster.CommittedViews{Views: m.Views}, m.Proposer, runnerEngine)

@@ -88,7 +88,7 @@ func (c Certificate) Due() int64 {
 // is not used for.
 func (s *State) serviceHosts() (names []string) {
 	for _, sv := range s.Services {
-		for _, host := range sv.Spec.Hosts {
+		for _, host := range sv.Spec.AllHosts() {
 			if !sv.Removing && (!strings.HasPrefix(host, "*") || s.ordersWildcard(appspec.NormalHost(host))) && !appspec.EndsInNumber(host) {
 				names = append(names, appspec.NormalHost(host))
 			}
@@ -220,7 +220,11 @@ func (s *State) ACMENames(now int64) []string {
 	}
 
 	slices.Sort(names)
+	needOwn := s.hostsNeedingOwnOrder(now)
 	return slices.DeleteFunc(slices.Compact(names), func(name string) bool {
+		if slices.Contains(needOwn, name) {
+			return false
+		}
 		if covered[name] || covered[wildcardFor(name)] {
 			return true
 		}

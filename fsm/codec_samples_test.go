@@ -267,6 +267,7 @@ func samples() map[string]Command {
 	maps.Copy(all, denySamples())
 	maps.Copy(all, workerSamples())
 	maps.Copy(all, imageDataSamples())
+	maps.Copy(all, certificateMountSamples())
 	maps.Copy(all, safeDefaultsMarkSamples())
 	maps.Copy(all, impairmentSamples())
 	all["29-report-responses-level-22-first-response"] = firstResponseSample()

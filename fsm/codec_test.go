@@ -252,6 +252,7 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 	snapshots["snapshot-level-22-deny"] = denySnapshot()
 	snapshots["snapshot-level-22-worker"] = workerSnapshot()
 	snapshots["snapshot-level-23-image-data"] = imageDataSnapshot()
+	snapshots["snapshot-level-23-certificates"] = certificateMountSnapshot()
 	snapshots["snapshot-level-23-kept-standby"] = keptStandbySnapshot()
 	snapshots["snapshot-level-23-safe-defaults-mark"] = safeDefaultsMarkSnapshot()
 	snapshots["snapshot-level-22-impaired"] = impairmentSnapshot()

@@ -154,6 +154,9 @@ const (
 	KindReportListening Kind = 167
 	KindPauseWorker     Kind = 168
 
+	// Certificates in containers use 194.
+	KindReportCertificateChange Kind = 194
+
 	// Called ports use 195.
 	KindReportCall Kind = 195
 
@@ -342,6 +345,8 @@ var formats = [256]commandFormat{
 	KindReportCall: formatOf[ReportCall](1, allowedInRollback),
 
 	KindReportImageData: formatOf[ReportImageData](1, allowedInRollback),
+
+	KindReportCertificateChange: formatOf[ReportCertificateChange](1, allowedInRollback),
 
 	KindSetNodeImpaired: formatOf[SetNodeImpaired](1, allowedInRollback),
 	KindSkipStop:        formatOf[SkipStop](1, allowedInRollback),

@@ -105,6 +105,8 @@ type Container struct {
 
 	// ImageData is a VOLUME of the image that no volume stores, and to which the row has written on its node.
 	ImageData string `json:"image_data,omitempty" level:"23"`
+	// CertificateChanged is true if this generation must restart to load a certificate; see ReportCertificateChange.
+	CertificateChanged bool `json:"certificate_changed,omitempty" level:"23"`
 }
 
 // Phase is a container's lifecycle phase. Within a generation, phases only move forward; a relaunch

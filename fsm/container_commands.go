@@ -352,6 +352,7 @@ func (d *draft) startGeneration(r *Container, node string, code CauseCode, reaso
 	r.PortTaken = false
 	r.LocalAddr = ""
 	r.OnDefaultNetwork = false
+	r.CertificateChanged = false
 
 	r.Silent = 0
 	r.WasHealthy = false

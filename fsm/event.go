@@ -194,7 +194,7 @@ func (d *draft) addVolumeEvent(kind, key, node, reason string) {
 // addEventAbout appends an event that counts for a project that uses a host, or the key of an image.
 func (d *draft) addEventAbout(kind, subject, node, reason string) {
 	e := Event{Kind: kind, Node: node, Reason: d.truncateReason(reason)}
-	uses := func(r Revision) bool { return r.ImageKey() == subject || slices.Contains(r.Spec.Hosts, subject) }
+	uses := func(r Revision) bool { return r.ImageKey() == subject || slices.Contains(r.Spec.AllHosts(), subject) }
 	i := slices.IndexFunc(d.Services, func(s Service) bool { return slices.ContainsFunc(s.Revisions, uses) })
 	if i >= 0 {
 		e.Share = d.Services[i].Spec.Project

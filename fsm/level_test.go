@@ -223,6 +223,9 @@ func TestRequiredLevel(t *testing.T) {
 		if _, ofRun := runSamples()[name]; ofRun {
 			want.level, want.key = 23, key
 		}
+		if _, ofCertificates := certificateMountSamples()[name]; ofCertificates {
+			want.level, want.key = 23, key
+		}
 		if _, ofImageData := imageDataSamples()[name]; ofImageData {
 			want.level, want.key = 23, key
 		}

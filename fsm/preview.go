@@ -331,6 +331,8 @@ func (s *State) previewSpecProblem(p Project, spec appspec.Spec) string {
 		return fmt.Sprintf("has the job %s, but a preview runs no jobs", slices.Sorted(maps.Keys(spec.Jobs))[0])
 	case len(spec.SharedWith) > 0:
 		return "has shared_with, but a preview shares nothing"
+	case len(spec.Certificates) > 0:
+		return "has certificates, but a preview gets no private key"
 	case len(spec.Mounts) > 0:
 		return fmt.Sprintf("mounts the host path %s: expected a volume", spec.Mounts[0].Source)
 	case spec.Scale.Max > 1:

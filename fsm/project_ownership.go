@@ -10,7 +10,7 @@ import (
 
 // SharedUse is a host or a volume that a spec begins to use although another project has it.
 type SharedUse struct {
-	Kind string `json:"kind"` // "route" or "volume"
+	Kind string `json:"kind"` // "route", "volume" or SharedCertificate
 	Name string `json:"name"`
 	// Project is the other project, or "" for services that have none.
 	Project string `json:"project"`
@@ -21,6 +21,9 @@ type SharedUse struct {
 func (u SharedUse) String() string { return u.describe(describeProject(u.Project)) }
 
 func (u SharedUse) describe(owner string) string {
+	if u.Kind == SharedCertificate {
+		return fmt.Sprintf("host %s, with the key of its certificate, belongs to %s", u.Name, owner)
+	}
 	if u.Kind == "route" {
 		return fmt.Sprintf("route %s is on a host that %s serves", u.Name, owner)
 	}
@@ -73,6 +76,7 @@ func (s *State) SharedUses(spec appspec.Spec) (uses []SharedUse) {
 		}
 	}
 
+	s.certificateUses(spec, add)
 	return uses
 }
 

@@ -240,6 +240,7 @@ func TestSameContainers(t *testing.T) {
 	base.Hostname, base.Init, base.ShmSize, base.Ulimits, base.DefaultsLevel = "broker", new(false), "1g", map[string]appspec.Ulimit{"core": {}}, appspec.ContainerOptionsLevel
 	base.RunOnce, base.Restart, base.DependsOn = true, appspec.RestartOnFailure, map[string]string{"db": appspec.ConditionHealthy}
 	base.Bundles = composeLevelSpec().Bundles
+	base = withCertificate(base, mailHost)
 	base.Ready, base.Alert, base.EnvSet = &appspec.Probe{Path: "/primary"}, alertSpec().Alert, sampleEnvSet()
 	base.KeepAlive, base.MaxInFlight = new(false), 8
 	base.Deny = sampleDenyRules()

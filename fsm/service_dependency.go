@@ -87,9 +87,9 @@ func (s *State) buildHasRun(sv Service, build uint64) bool {
 }
 
 // AwaitsDependency reports whether the newest build of a service must not start yet because of
-// depends_on, or of another service's Migration.
+// depends_on, another service's Migration, or a missing certificate.
 func (s *State) AwaitsDependency(sv Service) bool {
-	return len(s.unmetDependencies(sv)) > 0 || len(s.awaitedMigrations(sv)) > 0
+	return len(s.unmetDependencies(sv)) > 0 || len(s.awaitedMigrations(sv)) > 0 || len(s.awaitedCertificates(sv)) > 0
 }
 
 func (s *State) meetsCondition(service, condition string) bool {
@@ -155,6 +155,14 @@ func (s *State) dependencyWait(sv Service, visited map[string]bool) (reason stri
 	for _, m := range s.awaitedMigrations(sv) {
 		wait := "the before command of " + m.Service
 		if obstacle := s.migrationObstacle(m, visited); obstacle != "" {
+			return fmt.Sprintf("waiting for %s, but %s", wait, obstacle), true
+		}
+		waits = append(waits, wait)
+	}
+
+	for _, host := range s.awaitedCertificates(sv) {
+		wait := "the certificate for " + host
+		if obstacle := s.CertificateObstacle(sv.Spec.Project, host); obstacle != "" {
 			return fmt.Sprintf("waiting for %s, but %s", wait, obstacle), true
 		}
 		waits = append(waits, wait)

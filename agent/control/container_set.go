@@ -166,7 +166,8 @@ func replicaSetOf(v *fsm.State, sv fsm.Service, moves optionalMoves, now int64) 
 		if canUpdate || hasStaleVolume(v, row) || moves.rebalance.matches(row) {
 			return true
 		}
-		if mustChangePort(v, sv, row, moves.portOwners) || mustChangeNetwork(v, sv, row) {
+		if mustChangePort(v, sv, row, moves.portOwners) || mustChangeNetwork(v, sv, row) ||
+			mustLoadCertificate(v, sv, row) {
 			return true
 		}
 		return mustMove(v, sv, row, now) && !s.isBlocked(row)

@@ -118,6 +118,9 @@ func (s replicaSet) nextNode(v *fsm.State, p *scheduler, rebalance rebalanceMove
 	next := placementRequest{spec: s.service.Spec, number: row.Number}
 	owner, ok := p.volumeOwner(next.spec, next.number)
 	reason = fmt.Sprintf("revision %d", s.service.Newest().Number)
+	if mustLoadCertificate(v, s.service, row) {
+		reason = certificateRestartReason
+	}
 	if mustChangeNetwork(v, s.service, row) {
 		reason = "moving to the network of project " + s.service.Spec.Project
 	}
@@ -187,7 +190,8 @@ func (sr *scheduler) portForRenewal(sv fsm.Service, row fsm.Container, node, rea
 		return 0, reason, true
 	}
 	port = sr.allocatePort(sv.Spec.PortBase)
-	if node != row.Node || row.Build != sv.Newest().Build || hasStaleVolume(sr.view, row) || row.OnDefaultNetwork {
+	changesAnyway := row.OnDefaultNetwork || row.CertificateChanged
+	if node != row.Node || row.Build != sv.Newest().Build || hasStaleVolume(sr.view, row) || changesAnyway {
 		return port, reason, true
 	}
 	return port, fmt.Sprintf("moving to port %d, because service %s publishes port %d", port, owner, row.Port), port != 0

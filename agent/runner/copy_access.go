@@ -76,6 +76,9 @@ func (r *Runner) FileAccess(c Container) engine.FileAccess {
 
 func (r *Runner) locateMount(v *fsm.State, spec appspec.Spec, c Container, source string) string {
 	if rest, isFile := cutDir(source, r.cfg.FilesDir); isFile {
+		if isCertificateDir(source) { // its key is not replaced, and the project may no longer be allowed to have it
+			return ""
+		}
 		if c.IsKept() {
 			_, name, _ := strings.Cut(rest, "/")
 			return filepath.Join(r.cfg.FilesDir, r.keptFilesName(c), name)

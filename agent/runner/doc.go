@@ -36,6 +36,7 @@
 // kept.go stops a container instead of removing it, so that its files can still be read.
 // volume_freeze.go pauses the users of a volume for a copy, and shutdown.go stops queue workers when the
 // machine shuts down.
+// certificate_files.go writes a container's certificates, and certificate_renewal.go replaces them while it runs.
 // written_files.go finds the files that would be lost with a container, apart from those of its starts, which
 // written_starts.go records.
 //

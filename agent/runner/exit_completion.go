@@ -58,6 +58,7 @@ type containerHistory struct {
 	exitedItself        bool
 	died                bool
 	engineLost          bool      // since its last signal or its exit
+	reloads             int       // reload signals whose events have yet to arrive
 	diedUnsignaled      bool      // the engine had sent it no signal by then
 	listedExited        time.Time // when a listing first showed its exit
 	updated             time.Time
@@ -89,6 +90,14 @@ func (ew *exitWitness) forget(id string) {
 	delete(ew.containers, id)
 }
 
+// expectReload adds to the signals that do not ask a container to stop, and so do not explain a later exit.
+func (ew *exitWitness) expectReload(id string, signals int) {
+	ew.mu.Lock()
+	defer ew.mu.Unlock()
+	h := ew.history(id, time.Now())
+	h.reloads = max(0, h.reloads+signals)
+}
+
 // recordEngineLost records that the engine has been unavailable until now.
 func (ew *exitWitness) recordEngineLost(now time.Time) {
 	ew.mu.Lock()
@@ -96,6 +105,7 @@ func (ew *exitWitness) recordEngineLost(now time.Time) {
 	ew.since, ew.engineLost = now, now
 	for _, h := range ew.containers {
 		h.startSeen, h.engineLost = false, true
+		h.reloads = 0
 	}
 }
 
@@ -111,6 +121,10 @@ func (ew *exitWitness) record(e Event, now time.Time) {
 		*ew.history(e.ID, now) = containerHistory{startSeen: true, updated: now}
 	case "kill", "stop":
 		h := ew.history(e.ID, now)
+		if e.Kind == "kill" && h.reloads > 0 {
+			h.reloads--
+			return
+		}
 		h.signaled, h.engineLost = true, false
 	case "die":
 		h := ew.history(e.ID, now)

@@ -93,6 +93,7 @@ func (r *Runner) pass(ctx context.Context) (time.Duration, error) {
 	r.reconcileRecords(ctx, snap, busy)
 	r.sweepImageVolumes(snap, busy)
 	r.reportImageData(ctx, snap)
+	r.renewCertificates(ctx, snap)
 
 	r.pruneRowStates(func(k rowKey) bool {
 		_, wanted := snap.rows[k]

@@ -104,6 +104,7 @@ func (r *Runner) restartOrKeep(ctx context.Context, row fsm.Container, revision 
 
 	reason := record.replacementReason(r.cfg.BootID, time.Now())
 	if reason == "" {
+		r.refreshCertificates(ctx, row, revision, old)
 		c, err := r.restart(ctx, row, revision, old.ID, record)
 		damaged, isDamaged := errors.AsType[damagedError](err)
 		if !isDamaged {

@@ -80,7 +80,7 @@ func (r *Runner) findRestartable(k rowKey, snap passSnapshot) *restartable {
 func nextRunOf(v *fsm.State, k rowKey, row *fsm.Container, node string) (next fsm.Container, runsAgain bool) {
 	sv, _ := v.Service(k.service)
 	if row != nil {
-		restartsHere := row.Recovering && row.NextNode == node
+		restartsHere := (row.Recovering || row.CertificateChanged) && row.NextNode == node
 		return *row, row.Desired != fsm.Stopped || v.IsBeingStopped(sv) || row.Paused || restartsHere
 	}
 

@@ -70,6 +70,9 @@ type Config struct {
 	HasDataAt func(dir string) bool
 	// ExtractBundle creates a copy of a bundle at dest with that time, unless dest exists.
 	ExtractBundle func(ctx context.Context, digest, dest string, modified time.Time) (bundles.Permissions, error)
+	// CertificateEngine is nil if containers cannot have certificates. Otherwise CertificatePEM decrypts them.
+	CertificateEngine CertificateEngine
+	CertificatePEM    func(fsm.Certificate) (chain, key []byte, err error)
 	// CrashLogDir is the directory for crash logs. If it is empty, none are saved.
 	CrashLogDir string
 	// ClusterID returns "" until this node has joined a cluster.
@@ -154,6 +157,7 @@ type Runner struct {
 	startTracker startTracker
 	sweeper      volumeSweeper
 	imageData    imageDataReporter
+	certificates certificateTracker
 	witness      exitWitness
 	gate         volumeGate
 	changed      changedServices

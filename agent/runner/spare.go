@@ -128,7 +128,8 @@ func (r *Runner) runSpareOp(service, name string, do func() error) {
 }
 
 func (r *Runner) createSpare(ctx context.Context, name string, next fsm.Container, revision fsm.Revision) error {
-	if len(revision.Spec.Files)+len(revision.Spec.Bundles) > 0 { // files may be secrets, and are on disk only for running containers
+	// Files may be secrets, and are on disk only for running containers.
+	if s := revision.Spec; len(s.Files)+len(s.Bundles)+len(s.Certificates) > 0 {
 		return nil
 	}
 	spec, err := r.prepareSpec(ctx, next, revision)

@@ -139,6 +139,10 @@ func (r *Runner) prepareSpecAs(ctx context.Context, row fsm.Container, revision 
 		return spec, err
 	}
 
+	if err := r.mountCertificates(ctx, &spec, revision.Spec); err != nil {
+		return spec, err
+	}
+
 	if err = r.copyBundles(ctx, &spec, revision); err == nil && r.cfg.JoinNetwork != nil {
 		err = r.cfg.JoinNetwork(ctx, row.Service, &spec)
 	}

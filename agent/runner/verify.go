@@ -71,6 +71,10 @@ func (r *Runner) verificationSpec(ctx context.Context, row fsm.Container, revisi
 		return spec, err
 	}
 
+	if err := r.mountCertificates(ctx, &spec, s); err != nil { // a database may not start without them
+		return spec, err
+	}
+
 	err = r.copyBundles(ctx, &spec, revision)
 	return spec, err
 }

@@ -64,6 +64,7 @@ func Rehearsal(v *fsm.State, project string, c fsm.PutService) (_ fsm.PutService
 func withoutOutsideEffects(spec appspec.Spec) appspec.Spec {
 	spec.Private, spec.Hosts, spec.Routes, spec.Redirect, spec.PublicPort, spec.Ports = true, nil, nil, nil, 0, nil
 	spec.Jobs, spec.SharedWith, spec.Scale.Min, spec.Scale.Max = nil, nil, 1, 1
+	spec.Certificates = nil
 	spec.Drain, spec.Grace = appspec.Duration(time.Second), appspec.Duration(time.Second)
 	return spec
 }

@@ -134,7 +134,7 @@ func (a Access) CheckService(name string) error {
 	return nil
 }
 
-// CheckExec refuses a command in a service whose containers may mount a host path.
+// CheckExec refuses a command in a service whose containers may mount a host path, or have another's key.
 func (a Access) CheckExec(service string) error {
 	if err := a.CheckService(service); err != nil {
 		return err
@@ -148,7 +148,7 @@ func (a Access) CheckExec(service string) error {
 			return forbidden("service %s mounts the host path %s, so a command in its containers needs an unscoped user", service, r.Spec.Mounts[0].Source)
 		}
 	}
-	return nil
+	return a.checkHeldKeys(service)
 }
 
 // CheckVolume treats another project's volume like one that does not exist.

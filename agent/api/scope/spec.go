@@ -40,7 +40,7 @@ func (a Access) CheckSpec(spec appspec.Spec) error {
 		return a.errTaken(spec)
 	}
 
-	return nil
+	return a.checkCertificates(spec)
 }
 
 // blockedFromOutside reports whether a spec conflicts only with what the scope hides.
@@ -80,6 +80,12 @@ func (a Access) errTaken(spec appspec.Spec) error {
 		try(part, "host %s", host)
 	}
 
+	for _, c := range spec.Certificates {
+		part := bare
+		part.Certificates = []appspec.CertificateMount{c}
+		try(part, "host %s", c.Host)
+	}
+
 	return fmt.Errorf("%w: %s is in use outside project %s: use another, or ask an unscoped user for the plan, which names the owner",
 		fsm.ErrProjectConflict, cmp.Or(taken, "a volume or a replica's name of service "+spec.Name), spec.Project)
 }
@@ -99,7 +105,7 @@ func checkHosts(project fsm.Project, spec appspec.Spec) error {
 	}
 
 	redirected := filter(slices.Sorted(maps.Keys(spec.Redirect)), func(from string) bool { return !strings.HasPrefix(from, "/") })
-	hosts := slices.Concat(spec.Hosts, redirected)
+	hosts := slices.Concat(spec.AllHosts(), redirected)
 	for _, host := range hosts {
 		if !project.Settings.AllowsHost(host) {
 			return forbidden("service %s has the host %s, which is not one that project %s may use (%s): an unscoped user can change that list with '%s'",

@@ -46,7 +46,7 @@ func New(v *fsm.State, projects fsm.UserScope) Access {
 	view.UsedReplicas = filter(v.UsedReplicas, a.seesVolume)
 	view.Backups = filter(v.Backups, func(b fsm.BackupRecord) bool { return a.OwnsVolume(b.Key) })
 	view.Restores = filter(v.Restores, a.ownsRestore)
-	view.Certificates = filter(v.Certificates, func(c fsm.Certificate) bool { return all(c.Names, a.allowsHost) })
+	view.Certificates = filter(v.Certificates, a.seesCertificate)
 	view.Events, view.Images = a.events(), a.images()
 	return a
 }

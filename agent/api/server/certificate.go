@@ -92,7 +92,7 @@ func certificateEntries(v *fsm.State, ordered []string) (out []fsm.Certificate) 
 // uncoveredHosts returns the hosts of services that no certificate entry covers.
 func uncoveredHosts(v *fsm.State) (names []string) {
 	for _, s := range v.Services {
-		for _, host := range s.Spec.Hosts {
+		for _, host := range s.Spec.AllHosts() {
 			name := appspec.NormalHost(host)
 			if !s.Removing && !slices.ContainsFunc(v.Certificates, func(c fsm.Certificate) bool { return c.Covers(name) }) {
 				names = append(names, name)
@@ -241,7 +241,7 @@ func findCertificateToRemove(v *fsm.State, names []string) ([]string, error) {
 	if !exact.Uploaded && v.ACME.Directory != "" &&
 		(!strings.HasPrefix(names[0], "*") || v.DNS.Login.Covers(names[0])) {
 		for _, s := range v.Services {
-			if !s.Removing && slices.ContainsFunc(s.Spec.Hosts, func(h string) bool { return appspec.NormalHost(h) == names[0] }) {
+			if !s.Removing && slices.ContainsFunc(s.Spec.AllHosts(), func(h string) bool { return appspec.NormalHost(h) == names[0] }) {
 				return nil, fmt.Errorf("%w: service %s has the host %s, so a new certificate would be ordered: remove the name from its hosts, or upload your own certificate",
 					api.ErrBadRequest, s.Name, names[0])
 			}

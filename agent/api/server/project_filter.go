@@ -32,7 +32,7 @@ func filterOf(r *http.Request, v *fsm.State) (f projectFilter) {
 			return f.projects[revision.Spec.Project]
 		})
 		if !f.hidden[sv.Name] {
-			f.hosts = append(f.hosts, sv.Spec.Hosts...)
+			f.hosts = append(f.hosts, sv.Spec.AllHosts()...)
 		}
 	}
 	return f

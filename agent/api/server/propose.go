@@ -122,6 +122,8 @@ func authorizeProposal(caller api.Identity, v *fsm.State, c fsm.Command) error {
 		return requireSelf(c.Node)
 	case fsm.ReportListening:
 		return requireSelf(c.Node)
+	case fsm.ReportCertificateChange:
+		return requireSelf(c.Node)
 	case fsm.ReportImageData:
 		return requireSelf(c.Node)
 	case fsm.ReportCall:

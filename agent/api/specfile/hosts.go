@@ -1,6 +1,7 @@
 package specfile
 
 import (
+	"slices"
 	"strings"
 
 	"golang.org/x/net/idna"
@@ -20,6 +21,13 @@ func normalizeHosts(spec appspec.Spec) appspec.Spec {
 		hosts = append(hosts, host)
 	}
 	spec.Hosts = hosts
+
+	spec.Certificates = slices.Clone(spec.Certificates)
+	for i, c := range spec.Certificates {
+		if normalized := normalizeHost(c.Host); appspec.ValidHost(normalized) {
+			spec.Certificates[i].Host = normalized
+		}
+	}
 	return spec
 }
 

@@ -1,5 +1,5 @@
-// Package certificates gets and serves the TLS certificates of the public port. Their private keys
-// are encrypted before they enter the state.
+// Package certificates gets and serves the TLS certificates of the public port, and decrypts those that
+// containers get as files. Their private keys are encrypted before they enter the state.
 package certificates
 
 import (

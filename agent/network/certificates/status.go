@@ -59,7 +59,7 @@ func Impairments(v *fsm.State, now time.Time) (out []api.Impairment) {
 		}
 	}
 
-	return out
+	return append(out, mountImpairments(v, now)...)
 }
 
 func describeExpiry(p fsm.KeyPair, now time.Time) string {

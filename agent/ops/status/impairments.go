@@ -185,6 +185,14 @@ func (sr *Reporter) impairedComponents() (out []api.Impairment) {
 		})
 	}
 
+	if f := sr.Runner.FailingCertificate(); f != nil {
+		out = append(out, api.Impairment{
+			What: "https", Subject: f.Container + "/files", Since: f.Since,
+			Reason:  f.Container + " has not got its new certificate: " + f.Reason,
+			Meaning: "it uses the previous one until that expires; the node keeps trying, and its log has the details",
+		})
+	}
+
 	if reason, since := sr.Images.LowDiskSpace(); reason != "" {
 		out = append(out, api.Impairment{
 			What: "disk", Reason: reason, Since: since,

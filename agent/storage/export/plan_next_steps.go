@@ -95,7 +95,7 @@ func (h *hold) commands(service string) []string {
 
 func (p *restorePlan) hosts() (hosts []string) {
 	for _, s := range p.Services {
-		hosts = append(hosts, s.Spec.Hosts...)
+		hosts = append(hosts, s.Spec.AllHosts()...)
 	}
 	for _, project := range p.Projects {
 		if domain := project.Settings.Previews.Domain; domain != "" {

@@ -271,7 +271,7 @@ func (a *applier) warnOfUnlistedHosts(specs []appspec.Spec) {
 		var hosts []string
 		for _, spec := range specs {
 			if spec.Project == p.Name {
-				hosts = append(hosts, spec.Hosts...)
+				hosts = append(hosts, spec.AllHosts()...)
 			}
 		}
 		if command := p.AllowHostsCommand(p.Name, hosts); command != "" && len(p.Hosts) > 0 && p.Isolated && p.PreviewOf == "" {

@@ -33,6 +33,7 @@ const productionFile = `services:
       redirect: {www.shop.example: "https://shop.example", /away: "https://shop.example/b", /old: /new}
       health: {path: /up, host: shop.example}
       shared_with: [blog]
+      certificates: [{host: mail.shop.example, target: /etc/tls}]
       jobs: {report: {schedule: "0 3 * * *", command: [report]}}
   db:
     image: postgres
@@ -51,7 +52,7 @@ func TestPreviewRewritesTheFile(t *testing.T) {
 	if stdout != "http://pr-1-staging.pre.example\n" {
 		t.Errorf("stdout = %q, want only the URL", stdout)
 	}
-	for _, want := range []string{"left out: jobs; shared_with", "left out: published ports", "left out: backups; if_lost: restore", "redirect of /away is left out",
+	for _, want := range []string{"left out: jobs; shared_with; certificates", "left out: published ports", "left out: backups; if_lost: restore", "redirect of /away is left out",
 		"redirect of www.shop.example is left out", "one container instead of 3", "1024 MiB of memory instead of 4096", "OLD names a host of the parent", "volume outside is external"} {
 		if strings.Count(notes, want) != 1 {
 			t.Errorf("want %q once in\n%s", want, notes)

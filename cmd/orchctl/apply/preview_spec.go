@@ -253,6 +253,8 @@ func (r *previewRewriter) leaveOutKeys(s *appspec.Spec) {
 	leaveOut(s.PublicPort != 0 || len(s.Ports) > 0, "published ports")
 	leaveOut(len(s.Jobs) > 0, "jobs")
 	leaveOut(len(s.SharedWith) > 0, "shared_with")
+	leaveOut(len(s.Certificates) > 0, "certificates")
+	s.Certificates = nil
 	s.Private = s.Private || s.PublicPort != 0
 	s.PublicPort, s.Ports, s.Jobs, s.SharedWith, s.Source.DefaultBackup = 0, nil, nil, nil, nil
 

@@ -18,6 +18,21 @@ import (
 	"orch/agent/runner/engine"
 )
 
+// AssignFiles gives the OwnedFiles of a spec to its user, as Run does. The container may be running.
+func (d *Engine) AssignFiles(ctx context.Context, s engine.Spec) error {
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	if err := d.connect(ctx); err != nil {
+		return err
+	}
+
+	image, err := d.resolveImage(ctx, s)
+	if err != nil {
+		return err
+	}
+	return d.chownFiles(ctx, containerPlan{Spec: s, image: image})
+}
+
 // chownFiles assigns the spec's OwnedFiles to the container's user. This needs a helper container,
 // because only the image can resolve a user name and dockerd may be the only process that can
 // change an owner.

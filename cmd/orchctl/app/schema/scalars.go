@@ -24,6 +24,8 @@ var choices = map[string][]string{
 		appspec.ConditionHealthy, appspec.ConditionHealthy + appspec.OptionalSuffix,
 		appspec.ConditionCompleted, appspec.ConditionCompleted + appspec.OptionalSuffix,
 	},
+	"certificates.reload": appspec.ReloadSignals,
+
 	"files.encoding":  {appspec.Base64},
 	"health.fallback": {appspec.HealthHTTP, appspec.HealthGRPC, appspec.HealthTCP, appspec.HealthNone},
 	"health.type":     {appspec.HealthHTTP, appspec.HealthGRPC, appspec.HealthTCP, appspec.HealthCommand, appspec.HealthImage, appspec.HealthNone},
