@@ -285,6 +285,7 @@ test-rollback: ## Undo a failed migration of a Django shop on three machines, an
 test-requests: ## Break a Django shop on three machines, and find its failed and slow requests after a restart
 test-backup-open: ## Copy deleted orders of a Django shop back from opened backups, on three machines under load
 test-rehearsal: ## Rehearse bad and good releases of a Django shop on three machines under load
+test-mail: ## Run Postfix and Dovecot on three machines, and renew their certificate during logins
 test-reboot: ## Reboot three machines one at a time under load
 test-take-over: ## Move a shop and WordPress from Docker Compose and back, with kills and reboots (CASE=same-server)
 test-lifecycle: ## Reboot a machine during a job, and upgrade, remove and reinstall its package
@@ -301,7 +302,7 @@ test-vm: ## Set up, use, upgrade and reboot Debian 13 with its own kernel in qem
 chaos: ## Inject faults into three machines under load (CASE=leader-killed SEED=7 for one case)
 
 PROOF_TARGETS := check-aws test-wireguard-kernel test-wordpress test-watchdog test-setup test-isolation test-previews \
-	test-backup-open test-miniflux test-parity \
+	test-backup-open test-miniflux test-parity test-mail \
 	test-rollback test-requests test-rehearsal test-reboot test-tutorial test-postgres chaos-volumes chaos-postgres \
 	chaos-power test-postgres-archive chaos-backups test-recovery test-take-over test-addresses test-vm chaos \
 	test-lifecycle
