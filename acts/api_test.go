@@ -67,6 +67,7 @@ func (l *responseLog) wrap(s *Service) http.Handler {
 
 // rareStatuses are documented statuses that the contract does not trigger. Each has its own test.
 var rareStatuses = []string{
+	"POST /api/v1/_crash 403", "DELETE /api/v1/_count 403",
 	"POST /api/v1/acts 408", "POST /api/v1/acts 503", "POST /api/v1/users 408", "POST /api/v1/users 413", "POST /api/v1/users 503",
 	"POST /api/v1/categories 408", "POST /api/v1/categories 413", "POST /api/v1/categories 503",
 	"POST /api/v1/acts/upvote 408", "POST /api/v1/acts/upvote 413", "POST /api/v1/acts/upvote 503",

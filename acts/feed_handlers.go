@@ -180,6 +180,9 @@ func (s *Service) setCaption(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = s.limitWrite(r, owner, editLimit)
 	}
+	if err == nil && len(caption) > actOverhead { // an ordinary caption can be corrected when the storage is full
+		err = s.checkStorage(r.Context(), len(caption))
+	}
 	if err == nil {
 		err = mapOwnerError(mapActNotFound(s.store.setCaption(r.Context(), id, owner, caption), id))
 	}

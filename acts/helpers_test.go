@@ -39,6 +39,7 @@ func TestMain(m *testing.M) {
 func newTestService(t testing.TB, c Config) *Service {
 	t.Helper()
 	c.Logger, c.Serve, c.MaxPhoto = slog.New(slog.DiscardHandler), cmp.Or(c.Serve, ServeAll), cmp.Or(c.MaxPhoto, DefaultMaxPhoto)
+	c.MaxStorage = cmp.Or(c.MaxStorage, DefaultMaxStorage)
 	s, err := openService(t.Context(), c)
 	if err != nil {
 		t.Fatal(err)

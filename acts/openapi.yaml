@@ -181,7 +181,7 @@ paths:
     get:
       summary: Get the user of the acts_session cookie, and whether accounts are enabled
       responses:
-        "200": {description: 'username is absent if no user is signed in', content: {application/json: {schema: {type: object, required: [accounts], properties: {username: {type: string}, accounts: {type: boolean, description: 'Whether creating a category, posting, voting and deleting require the session of the owner (--accounts)'}}}}}}
+        "200": {description: 'username is absent if no user is signed in', content: {application/json: {schema: {type: object, required: [accounts], properties: {username: {type: string}, accounts: {type: boolean, description: 'Whether creating a category, posting, voting and deleting require the session of the owner (--accounts)'}, needsHttps: {type: boolean, description: 'Set if a password would be refused with 403, because this request came from the internet without HTTPS (--plain-http)'}}}}}}
         "503": {$ref: '#/components/responses/Later'}
     post:
       summary: Sign in
@@ -296,6 +296,7 @@ paths:
       summary: Make this container respond with 500 to every request until it is replaced
       responses:
         "200": {$ref: '#/components/responses/Done'}
+        "403": {description: Accounts are enabled, content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}}
   /api/v1/_count:
     get:
       summary: Count the requests to all containers of this service, including failed ones, except for _health, _live, _ready, _crash and _count
@@ -305,6 +306,7 @@ paths:
       summary: Reset the request count to 0
       responses:
         "200": {$ref: '#/components/responses/Done'}
+        "403": {description: Accounts are enabled, content: {application/json: {schema: {$ref: '#/components/schemas/Error'}}}}
   /api/openapi.yaml:
     get:
       summary: Get this document

@@ -95,6 +95,23 @@ func TestPageExplainsALimit(t *testing.T) {
 		"document.querySelector('#account-error').textContent)")
 }
 
+func TestPageSendsNoPasswordOverPlainHTTP(t *testing.T) {
+	ctx := startBrowser(t)
+	s := newTestService(t, Config{Data: t.TempDir(), Accounts: true})
+	base := startServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodGet {
+			t.Errorf("the page sent %s %s", r.Method, r.URL)
+		}
+		r.Header.Set("X-Forwarded-For", "203.0.113.9")
+		s.ServeHTTP(w, r)
+	})).URL
+
+	v := openTab(t, ctx, "plain", 1000, 800, false)
+	v.do("open", chromedp.Navigate(base), chromedp.Click(chromedp.CSS("#account-new")))
+	v.submitSignUp("eve")
+	v.waitFor("explained", textIs("#account-error", "This site accepts passwords only over HTTPS, so yours was not sent."))
+}
+
 func TestPageSpellsATakenNameAsItsOwnerDoes(t *testing.T) {
 	ctx := startBrowser(t)
 	base := startServer(t, newTestService(t, Config{Data: t.TempDir(), Accounts: true})).URL

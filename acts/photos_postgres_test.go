@@ -232,7 +232,7 @@ func (s *postgresServer) testOlderReleaseStarts(t *testing.T) {
 }
 
 func TestPhotosInDatabaseRejectedWithSQLite(t *testing.T) {
-	err := Config{Listen: ":0", Data: t.TempDir(), Serve: ServeAll, MaxPhoto: 1, Photos: PhotosInDatabase}.Validate()
+	err := Config{Listen: ":0", Data: t.TempDir(), Serve: ServeAll, MaxPhoto: 1, MaxStorage: 1, Photos: PhotosInDatabase}.Validate()
 	if err == nil || !strings.Contains(err.Error(), "--database-file") {
 		t.Error(err)
 	}

@@ -48,7 +48,8 @@ func runWhenAvailable(t *testing.T, dsn string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := Config{Data: t.TempDir(), Database: dsn, Photos: PhotosInDatabase, Serve: ServeAll, MaxPhoto: 1, Logger: slog.New(slog.DiscardHandler)}
+	c := Config{Data: t.TempDir(), Database: dsn, Photos: PhotosInDatabase, Serve: ServeAll, MaxPhoto: 1, MaxStorage: 1,
+		Logger: slog.New(slog.DiscardHandler)}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

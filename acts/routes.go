@@ -90,25 +90,25 @@ func (s *Service) newMux(mode string) *mux {
 	m.handle("GET", healthPath, s.handleHealth)
 	m.handle("GET", livenessPath, s.handleLiveness)
 	m.handle("GET", readinessPath, s.handleReadiness)
-	m.handle("POST", "/api/v1/_crash", s.handleCrash)
+	m.handle("POST", "/api/v1/_crash", s.onlyForTests(s.handleCrash))
 	m.handle("GET", "/api/v1/_count", s.getRequestCount)
-	m.handle("DELETE", "/api/v1/_count", s.resetRequestCount)
+	m.handle("DELETE", "/api/v1/_count", s.onlyForTests(s.resetRequestCount))
 
 	if mode != ServeActs {
-		m.handle("POST", "/api/v1/users", s.addUser)
+		m.handle("POST", "/api/v1/users", s.takingPassword(s.addUser))
 		m.handle("GET", "/api/v1/users", s.listUsers)
 		m.handle("DELETE", "/api/v1/users/{username}", s.removeUser)
-		m.handle("PUT", "/api/v1/users/{username}/password", s.putPassword)
+		m.handle("PUT", "/api/v1/users/{username}/password", s.takingPassword(s.putPassword))
 	}
 
-	paths := []string{"/api/v1/sessions"}
+	signIns := map[string]http.HandlerFunc{"/api/v1/sessions": s.takingPassword(s.signIn)}
 	if mode != ServeActs {
-		paths = append(paths, usersSessionsPath)
+		signIns[usersSessionsPath] = s.signIn // the acts service has checked how the password arrived
 	}
 
-	for _, path := range paths {
+	for path, signIn := range signIns {
 		m.handle("GET", path, s.getSession)
-		m.handle("POST", path, s.signIn)
+		m.handle("POST", path, signIn)
 		m.handle("DELETE", path, s.signOut)
 	}
 
@@ -224,6 +224,10 @@ func (s *Service) dispatch(w http.ResponseWriter, r *http.Request, matched route
 	}
 
 	if f, ok := matched.methods[method]; ok {
+		if s.localWrites && method != http.MethodGet && isFromInternet(r) {
+			s.handleError(w, r, errNotLocal)
+			return
+		}
 		if s.database.unavailable() && isCountedPath(r.URL.Path) {
 			writeDatabaseUnavailable(w)
 			return

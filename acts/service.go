@@ -55,6 +55,10 @@ type Config struct {
 	Accounts bool   // only the owner may change a user's data
 	MaxPhoto int    // largest accepted photo in MiB, after base64 decoding
 	Logger   *slog.Logger
+
+	MaxStorage  int  // limit on the total size of all acts, in GiB
+	PlainHTTP   bool // with Accounts, accept passwords from the internet without HTTPS
+	LocalWrites bool // refuse changes from the internet, because the operator has not decided on Accounts
 }
 
 // Validate returns an error that names every invalid flag.
@@ -90,6 +94,9 @@ func (c Config) Validate() error {
 	}
 	if c.MaxPhoto < 1 || c.MaxPhoto > maxPhotoLimit {
 		bad("--max-photo %d: expected a whole number of MiB from 1 to %d", c.MaxPhoto, maxPhotoLimit)
+	}
+	if c.MaxStorage < 1 || c.MaxStorage > maxStorageLimit {
+		bad("--max-storage %d: expected a whole number of GiB from 1 to %d", c.MaxStorage, maxStorageLimit)
 	}
 	if u, err := url.Parse(c.Origin); c.Origin != "" && (err != nil || !isHTTPURL(u) || u.Scheme+"://"+u.Host != c.Origin) {
 		bad("--origin %q: expected http://HOST[:PORT] without a path", c.Origin)
@@ -148,8 +155,12 @@ type Service struct {
 	usersOnly bool   // a separate acts service forwards sign-ins to this one
 	spoolDir  string // directory for spooled bodies
 
-	maxPhoto int64 // bytes, decoded
-	maxBody  int64 // bytes
+	plainHTTP   bool // passwords may cross the internet unencrypted
+	localWrites bool // changes may not come from the internet
+
+	maxPhoto   int64 // bytes, decoded
+	maxBody    int64 // bytes
+	maxStorage int64 // bytes
 
 	bodyIdleTimeout    time.Duration
 	maxFirstSweepDelay time.Duration
@@ -187,6 +198,9 @@ func openService(ctx context.Context, c Config) (_ *Service, err error) {
 		log:                c.Logger,
 		strict:             c.Strict,
 		accounts:           c.Accounts,
+		plainHTTP:          c.PlainHTTP,
+		localWrites:        c.LocalWrites,
+		maxStorage:         int64(c.MaxStorage) << 30,
 		usersOnly:          c.serveMode() == ServeUsers,
 		origin:             c.Origin,
 		checkFreeSpace:     checkFreeSpace,

@@ -99,9 +99,10 @@ func (s *Service) getSession(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Cache-Control", "no-store")
 	writeJSON(w, http.StatusOK, struct {
-		Username string `json:"username,omitempty"`
-		Accounts bool   `json:"accounts"`
-	}{name, s.accounts})
+		Username   string `json:"username,omitempty"`
+		Accounts   bool   `json:"accounts"`
+		NeedsHTTPS bool   `json:"needsHttps,omitempty"` // the page then sends no password
+	}{name, s.accounts, s.needsHTTPS(r)})
 }
 
 func (s *Service) signIn(w http.ResponseWriter, r *http.Request) {

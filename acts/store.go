@@ -123,6 +123,8 @@ type store interface {
 	// the result of newestActs would.
 	categorySize(ctx context.Context, category string) (n, version int64, err error)
 	countActs(ctx context.Context) (int64, error)
+	// storedBytes returns the total size of the acts: their photos, their captions, and actOverhead for each.
+	storedBytes(ctx context.Context) (int64, error)
 
 	// newestActs returns up to limit acts of a category, newest first, starting at offset. Acts
 	// with LongText set have no Username and Caption; use visitTexts to read those.

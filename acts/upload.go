@@ -217,6 +217,10 @@ func (s *Service) storeAct(w http.ResponseWriter, r *http.Request, a act, body [
 		s.handleError(w, r, err)
 		return
 	}
+	if err := s.checkStorage(ctx, len(body)+len(a.Caption)+actOverhead); err != nil {
+		s.handleError(w, r, err)
+		return
+	}
 
 	a.Photo.Key = newPhotoKey()
 	if err := s.photos.put(ctx, a.Photo.Key, a.Photo.Type, body); err != nil {

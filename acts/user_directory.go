@@ -73,7 +73,7 @@ func newRemoteUsers(base string) *remoteUsers {
 // requestOrigin returns the origin that the client used to reach this service.
 func requestOrigin(r *http.Request) string {
 	scheme, host := "http", r.Host
-	if r.TLS != nil || r.Header.Get("X-Forwarded-Proto") == "https" {
+	if isHTTPS(r) {
 		scheme = "https"
 	}
 	if h := r.Header.Get("X-Forwarded-Host"); h != "" { // set by proxies that rewrite Host

@@ -179,7 +179,7 @@ func TestOriginIsSentToUsersService(t *testing.T) {
 }
 
 func TestServeModeFollowsFlags(t *testing.T) {
-	valid := Config{Listen: ":0", Data: t.TempDir(), MaxPhoto: DefaultMaxPhoto}
+	valid := Config{Listen: ":0", Data: t.TempDir(), MaxPhoto: DefaultMaxPhoto, MaxStorage: 1}
 	for _, x := range []struct{ serve, users, origin, want, wantErr string }{
 		{"", "", "", ServeAll, ""},
 		{"", "http://users:80", "", ServeActs, ""},

@@ -84,7 +84,7 @@ async function setUser(name) {
 function errorText(e, name) {
   // Signing in needs the existing spelling, which may differ from the typed one.
   if (api.isUsernameTaken(e)) return `The name ${api.similarName(e) ?? name} is taken. If it’s yours, sign in instead.`;
-  if (e.status === 403) return "Incorrect username or password.";
+  if (e.status === 403 && !signingUp) return "Incorrect username or password.";
   if (e.status === 429 && !signingUp) return `Too many attempts. Please wait ${e.retryAfter > 90 ? `${Math.ceil(e.retryAfter / 60)} minutes` : "a minute"}.`;
   return e.message;
 }

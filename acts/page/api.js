@@ -156,13 +156,26 @@ export const editCaption = (id, caption) => request("PUT", `/api/v1/feed/${id}/c
 export const removeAct = (id) => request("DELETE", `/api/v1/acts/${id}`, { idempotent: true, alreadyDone: notFound });
 export const image = (id, w) => `/api/v1/acts/${id}/image?w=${w}`;
 
-export const session = () => request("GET", "/api/v1/sessions");
-export const signIn = (username, password) => request("POST", "/api/v1/sessions", { body: { username, password }, idempotent: true, finalStatus: 429 });
+let needsHttps = false;
+
+export async function session() {
+  const current = await request("GET", "/api/v1/sessions");
+  needsHttps = current?.needsHttps === true;
+  return current;
+}
+
+// sendPassword keeps a password in the browser if the service would refuse it for lack of HTTPS.
+async function sendPassword(method, path, options) {
+  if (needsHttps) throw new RequestError(400, "This site accepts passwords only over HTTPS, so yours was not sent.");
+  return request(method, path, options);
+}
+
+export const signIn = (username, password) => sendPassword("POST", "/api/v1/sessions", { body: { username, password }, idempotent: true, finalStatus: 429 });
 export const signOut = () => request("DELETE", "/api/v1/sessions", { idempotent: true });
-export const addUser = (username, password) => request("POST", "/api/v1/users", { body: { username, password }, idempotent: true, alreadyDone: alreadyExists });
+export const addUser = (username, password) => sendPassword("POST", "/api/v1/users", { body: { username, password }, idempotent: true, alreadyDone: alreadyExists });
 export const removeUser = async (name) => request("DELETE", `/api/v1/users/${pathSegment(name)}`, { idempotent: true, alreadyDone: notFound });
 export const removeUserAndActs = async (name) => request("DELETE", `/api/v1/users/${pathSegment(name)}?acts=delete`, { idempotent: true, alreadyDone: notFound, finalStatus: 501 });
-export const changePassword = async (name, password, newPassword) => request("PUT", `/api/v1/users/${pathSegment(name)}/password`, { body: { password, newPassword }, finalStatus: 429 });
+export const changePassword = async (name, password, newPassword) => sendPassword("PUT", `/api/v1/users/${pathSegment(name)}/password`, { body: { password, newPassword }, finalStatus: 429 });
 
 // After an attempt with an unknown outcome, these errors mean that it succeeded. The service keeps
 // the wording of both phrases (see writeError in handlers.go).

@@ -41,7 +41,7 @@ func run(ctx context.Context, args []string, env func(string) string, stdout, st
 	}
 
 	cfg := acts.Config{Logger: slog.New(slog.NewJSONHandler(stderr, nil))}
-	var databaseFile, maxPhoto string
+	var databaseFile, maxPhoto, maxStorage string
 	root := &cobra.Command{
 		Use: "acts", Short: "SelfieLessActs: people share photos of good deeds they see", Version: version,
 		Long: `SelfieLessActs: people share photos of good deeds they see.
@@ -64,18 +64,14 @@ configuration files or the instance role.`,
 			}
 
 			cfg.MaxPhoto = n
+			if cfg.MaxStorage, err = strconv.Atoi(maxStorage); err != nil {
+				return fmt.Errorf("--max-storage %q: expected a whole number of GiB, such as %d",
+					maxStorage, acts.DefaultMaxStorage)
+			}
+
+			cfg.LocalWrites = env("ACTS_ACCOUNTS") == "" && !cmd.Flags().Changed("accounts")
 			return acts.Run(cmd.Context(), cfg)
 		},
-	}
-
-	strict, err := envBool(env, "ACTS_STRICT_IMAGES")
-	if err != nil {
-		return err
-	}
-
-	accounts, err := envBool(env, "ACTS_ACCOUNTS")
-	if err != nil {
-		return err
 	}
 
 	root.CompletionOptions.DisableDefaultCmd = true
@@ -102,15 +98,38 @@ configuration files or the instance role.`,
 	f.StringVar(&cfg.Origin, "origin", envOr("ACTS_ORIGIN", ""),
 		"public address of this service, sent to the users service; derived from each request by default ($ACTS_ORIGIN)")
 
-	f.BoolVar(&cfg.Strict, "strict-images", strict, "reject uploads that are not JPEG, PNG, GIF or WebP ($ACTS_STRICT_IMAGES=true)")
-	f.BoolVar(&cfg.Accounts, "accounts", accounts,
-		"require sign-in to post, vote and delete, and let users delete only their own data ($ACTS_ACCOUNTS=true)")
 	f.StringVar(&maxPhoto, "max-photo", envOr("ACTS_MAX_PHOTO", strconv.Itoa(acts.DefaultMaxPhoto)),
 		"maximum photo size in `MiB`; the proxy's max_body must be 1.4 times as large ($ACTS_MAX_PHOTO)")
+	f.StringVar(&maxStorage, "max-storage", envOr("ACTS_MAX_STORAGE", strconv.Itoa(acts.DefaultMaxStorage)),
+		"maximum total size of all photos and captions in `GiB` ($ACTS_MAX_STORAGE)")
+	if err := addSwitches(root, &cfg, env); err != nil {
+		return err
+	}
+
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	return root.ExecuteContext(ctx)
+}
+
+// addSwitches defines the boolean flags, with their defaults from the environment.
+func addSwitches(root *cobra.Command, cfg *acts.Config, env func(string) string) error {
+	for _, s := range []struct {
+		value                 *bool
+		flag, variable, usage string
+	}{
+		{&cfg.Strict, "strict-images", "ACTS_STRICT_IMAGES", "reject uploads that are not JPEG, PNG, GIF or WebP"},
+		{&cfg.Accounts, "accounts", "ACTS_ACCOUNTS", "require sign-in to post, vote and delete; with false, anyone " +
+			"may change anything, and if it is unset, anyone on a private network"},
+		{&cfg.PlainHTTP, "plain-http", "ACTS_PLAIN_HTTP", "accept passwords from the internet without HTTPS"},
+	} {
+		on, err := envBool(env, s.variable)
+		if err != nil {
+			return err
+		}
+		root.Flags().BoolVar(s.value, s.flag, on, s.usage+" ($"+s.variable+"=true)")
+	}
+	return nil
 }
 
 // envBool parses a boolean environment variable. An unset variable is false.

@@ -204,7 +204,8 @@ func TestInvalidSettingsAreReported(t *testing.T) {
 		values   []string
 		wantText string
 	}{
-		"ACTS_MAX_PHOTO": {"--max-photo", []string{"0", "-1", "65", "10485760", "10MiB", "1.5"}, "MiB"},
+		"ACTS_MAX_STORAGE": {"--max-storage", []string{"0", "-1", "10GiB", "1.5", "9999999999"}, "GiB"},
+		"ACTS_MAX_PHOTO":   {"--max-photo", []string{"0", "-1", "65", "10485760", "10MiB", "1.5"}, "MiB"},
 		"ACTS_PHOTOS": {"--photos", []string{
 			"ftp://somewhere", "s3://KEY:hunter2@photos", "s3://hunter2@photos", "s3://KEY:hunter2%@photos", "photos",
 		}, "file:///DIR, s3://BUCKET"},
@@ -222,7 +223,7 @@ func TestInvalidSettingsAreReported(t *testing.T) {
 			}
 		}
 	}
-	for _, key := range []string{"ACTS_STRICT_IMAGES", "ACTS_ACCOUNTS"} {
+	for _, key := range []string{"ACTS_STRICT_IMAGES", "ACTS_ACCOUNTS", "ACTS_PLAIN_HTTP"} {
 		env := func(k string) string { return map[string]string{key: "yes"}[k] }
 		if err := startupError(t, []string{"--listen", "127.0.0.1:0", "--data", t.TempDir()}, env); err == nil ||
 			!strings.Contains(err.Error(), key+`="yes": expected true or false`) {

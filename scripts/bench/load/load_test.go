@@ -29,7 +29,7 @@ func startActs(t *testing.T) string {
 	t.Helper()
 	addr := testutil.ReserveAddr()
 	ctx, cancel := context.WithCancel(context.Background())
-	c := acts.Config{Listen: addr, Data: t.TempDir(), MaxPhoto: acts.DefaultMaxPhoto,
+	c := acts.Config{Listen: addr, Data: t.TempDir(), MaxPhoto: acts.DefaultMaxPhoto, MaxStorage: 1,
 		Logger: slog.New(slog.NewTextHandler(io.Discard, nil))}
 	ended := make(chan error, 1)
 	go func() { ended <- acts.Run(ctx, c) }()
