@@ -1,4 +1,4 @@
-# acts, the photo service, which `make up` applies with `turn: exact`.
+# acts, the photo service, for a public site. `make up` applies it with the original API; see docs/acts.md.
 # Omitted keys take their defaults; docs/services.md lists them all.
 name: acts
 image: acts:latest
@@ -8,6 +8,8 @@ port_base: 8000
 routes: ["/"]
 env:
   ACTS_DATA: /data
+  ACTS_ACCOUNTS: "true"
+  ACTS_STRICT_IMAGES: "true"
 volumes:
   - name: acts
     target: /data
@@ -40,7 +42,3 @@ rollout:
 
 turn: leased
 max_body: 16777216
-
-# For a cluster on loopback only. Remove both keys from a public cluster.
-expose_internal: true
-debug_headers: true

@@ -10,6 +10,7 @@ routes: ["/api/v1/users"]
 env:
   ACTS_SERVE: users
   ACTS_DATA: /data
+  ACTS_ACCOUNTS: "true"
 volumes:
   - name: users
     target: /data
@@ -29,6 +30,8 @@ env:
   ACTS_USERS_URL: http://users
   # ACTS_ORIGIN: https://acts.example    set this if a proxy in front does not forward the public host
   ACTS_DATA: /data
+  ACTS_ACCOUNTS: "true"
+  ACTS_STRICT_IMAGES: "true"
 volumes:
   - name: acts
     target: /data

@@ -30,6 +30,25 @@ func TestShippedSpecIsRead(t *testing.T) {
 	}
 }
 
+func TestShippedSpecsAreSafeInPublic(t *testing.T) {
+	for _, file := range []string{"acts.yaml", "users.yaml"} {
+		b, err := os.ReadFile("../../../deploy/" + file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		specs, err := Parse(file, b)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		for _, s := range specs {
+			if s.Env["ACTS_ACCOUNTS"] != "true" || s.ExposeInternal || s.DebugHeaders {
+				t.Errorf("%s: %+v, want accounts, and neither internal routes nor debug headers", file, s)
+			}
+		}
+	}
+}
+
 func TestFaultsNameFileLineAndKey(t *testing.T) {
 	for name, c := range map[string]struct {
 		yaml string

@@ -102,7 +102,7 @@ func TestActsSpecIsThatOfTheInstalledFile(t *testing.T) {
 		}
 		return out
 	}
-	const install = `eval "$(grep -o '^sed .* deploy/acts.yaml' scripts/install)"`
+	const install = "cat deploy/acts.yaml"
 	released, err := specfile.Parse("released", shell(install+` | sed -e 's/^  ACTS_DATA: \/data$/&\n  ACTS_PHOTOS: database/' \
 		-e 's/^  - name: acts$/&-uploads/' -e 's/^    scope: .*/    scope: node/' -e 's|/api/v1/_health$|/api/v1/_live|'
 		printf 'ready: {path: /api/v1/_ready}\nsecret_env:\n  ACTS_DATABASE: postgres://x\n'`))

@@ -40,8 +40,8 @@ func TestAPIContractWithSeparateUsersService(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	text := strings.ReplaceAll(string(both), "acts:latest", "IMAGE")
-	if binaries.Engine != "docker" { // the process engine has no service discovery
+	text := strings.NewReplacer("acts:latest", "IMAGE", `"true"`, `"false"`).Replace(string(both)) // the original API
+	if binaries.Engine != "docker" {                                                               // the process engine has no service discovery
 		text = strings.ReplaceAll(text, "http://users", "http://${ORCH_PROXY}")
 	}
 	c.on(n).applyFile("users", text)

@@ -110,8 +110,7 @@ func actsSpec(root string) ([]byte, error) {
 	if err := yaml.Unmarshal(text, &spec); err != nil {
 		return nil, err
 	}
-	spec["expose_internal"], spec["debug_headers"], spec["hosts"] = false, false, []string{Domain}
-	spec["env"] = map[string]string{"ACTS_DATA": "/data", "ACTS_ACCOUNTS": "true", "ACTS_STRICT_IMAGES": "true"}
+	spec["hosts"] = []string{Domain}
 	spec["scale"].(map[string]any)["max"] = 1
 	return yaml.Marshal(spec)
 }

@@ -18,8 +18,8 @@ import (
 	"orch/fsm/appspec"
 )
 
-// actsSpec returns the spec of acts for a loopback cluster, with its internal routes and debug
-// headers enabled.
+// actsSpec returns the spec of acts for a loopback cluster, with the original API, its internal routes and
+// debug headers.
 func (d *devCluster) actsSpec() (appspec.Spec, error) {
 	content, err := os.ReadFile(d.spec)
 	if err != nil {
@@ -33,7 +33,13 @@ func (d *devCluster) actsSpec() (appspec.Spec, error) {
 
 	s := specs[0]
 	s.ExposeInternal, s.DebugHeaders = true, true
-	s.Turn = "exact" // one can watch it move, and a commit for each request costs little on one machine
+	for _, variable := range []string{"ACTS_ACCOUNTS", "ACTS_STRICT_IMAGES"} {
+		if s.Env[variable] != "" {
+			s.Env[variable] = "false"
+		}
+	}
+
+	s.Turn = "exact"               // one can watch it move, and a commit for each request costs little on one machine
 	if d.engine != engineDocker {
 		return s, nil
 	}
