@@ -2,15 +2,13 @@
 # auto-join ("notices") bucket, because it contains passwords, which must not be in user data.
 locals {
   shared = var.acts && var.database != ""
-  own = merge(yamldecode(file("${path.module}/../acts.yaml")), {
-    expose_internal = false
-    debug_headers   = false
-    hosts           = var.domain == "" ? [] : [var.domain]
-    env = { # a public site needs accounts and strict image checks
-      ACTS_DATA          = "/data"
-      ACTS_ACCOUNTS      = "true"
-      ACTS_STRICT_IMAGES = "true"
-    }
+  file   = yamldecode(file("${path.module}/../acts.yaml"))
+  # Without a database, the photos share a machine's disk with the system and the Raft log.
+  photos_on_disk = var.acts && !local.shared
+  disk_limit     = local.photos_on_disk ? { ACTS_MAX_STORAGE = tostring(ceil(var.disk_gib / 2)) } : {}
+  own = merge(local.file, {
+    hosts = var.domain == "" ? [] : [var.domain]
+    env   = merge(local.file.env, local.disk_limit, var.acts_env)
   })
   # db.t4g.micro leaves about 72 connections to clients. That is enough for 14 containers: ten,
   # and those that a rolling update adds or a lost machine leaves behind.
@@ -62,8 +60,12 @@ resource "aws_db_instance" "acts" {
   multi_az                 = var.database_multi_az
   backup_retention_period  = var.backup_days
   delete_automated_backups = true
-  skip_final_snapshot      = true
   apply_immediately        = true
+
+  # The photos are of no use without the database. The subnet group's name is new for each database.
+  skip_final_snapshot       = var.destroy_data
+  final_snapshot_identifier = "${aws_db_subnet_group.acts[0].name}-final"
+
   lifecycle {
     precondition {
       condition     = !strcontains("${var.name}-", "--")
@@ -97,7 +99,7 @@ resource "aws_vpc_security_group_ingress_rule" "database" {
 resource "aws_s3_bucket" "photos" {
   count         = local.shared ? 1 : 0
   bucket_prefix = "${var.name}-photos-"
-  force_destroy = true
+  force_destroy = var.destroy_data
 }
 
 resource "aws_s3_bucket_public_access_block" "photos" {

@@ -1,5 +1,5 @@
 # Three machines in three zones that form a cluster automatically; see docs/aws.md.
-# `tofu destroy` removes everything, including snapshots and backups.
+# `tofu destroy` keeps the snapshots, backups and photos, unless destroy_data is set.
 terraform {
   required_version = ">= 1.8"
   required_providers {
@@ -85,6 +85,8 @@ resource "aws_instance" "node" {
     volume_type = "gp3"
     volume_size = var.disk_gib
     encrypted   = true
+
+    delete_on_termination = var.destroy_data || !local.photos_on_disk
   }
   tags = { Name = "${var.name}-${each.key}" }
   lifecycle {

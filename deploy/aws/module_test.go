@@ -218,7 +218,7 @@ func TestModuleCheckDetectsErrors(t *testing.T) {
 		{"main.tf", "root_block_device", "root_device", "no block root_device"},
 		{"main.tf", "cpu_credits", "credits", "no argument credits"},
 		{"main.tf", "var.disk_gib", "var.disk", "var.disk is not declared"},
-		{"main.tf", "var.disk_gib", "10", "var.disk_gib is not used"},
+		{"acts.tf", "var.database_multi_az", "true", "var.database_multi_az is not used"},
 		{"outputs.tf", `].public_ip`, `].address`, "aws_eip.node.address has no such attribute"},
 		{"network.tf", "aws_vpc.net.id", "aws_vpc.nat.id", "aws_vpc.nat.id is not declared"},
 		{"state.tf", `resource "aws_iam_role" "node" {`, `resource "aws_iam_role" "node" {` + "\n  id = 1", "id is read-only"},

@@ -28,5 +28,6 @@ output "next" {
       sudo orchctl ps
 
     'systemctl status orchaws' shows what a machine is waiting for.
+    ${var.acts && !var.https ? "acts accepts passwords only over HTTPS by default: set domain, zone_id and https." : ""}
   END
 }

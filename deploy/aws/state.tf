@@ -1,10 +1,10 @@
 # The auto-join ("notices") bucket holds the join token, the cluster key and the backup password.
 # Snapshots and backups have their own buckets, because anyone who can also read that one can
-# decrypt them.
+# decrypt them. The machines write those keys, so `tofu destroy` keeps them with the backups.
 resource "aws_s3_bucket" "state" {
   for_each      = toset(["notices", "snapshots", "backups"])
   bucket_prefix = "${var.name}-${each.key}-"
-  force_destroy = true
+  force_destroy = var.destroy_data
 }
 
 resource "aws_s3_bucket_public_access_block" "state" {

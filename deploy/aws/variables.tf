@@ -74,6 +74,18 @@ variable "acts" {
   description = "Run the acts photo service. Set to false to use the machines only for your own services."
 }
 
+variable "acts_env" {
+  type        = map(string)
+  default     = {}
+  description = "Further variables for acts, for example { ACTS_MAX_STORAGE = \"100\" }."
+}
+
+variable "destroy_data" {
+  type        = bool
+  default     = false
+  description = "Let 'tofu destroy' delete the backups, snapshots, photos and their keys. Apply it before you destroy."
+}
+
 variable "database" {
   type        = string
   default     = "db.t4g.micro"

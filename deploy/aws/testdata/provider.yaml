@@ -27,6 +27,7 @@ resources:
     backup_retention_period: number
     delete_automated_backups: bool
     skip_final_snapshot: bool
+    final_snapshot_identifier: string
     apply_immediately: bool
     endpoint: string=
   aws_db_subnet_group: {name_prefix: string, subnet_ids: set!, name: string=}
@@ -48,7 +49,7 @@ resources:
     primary_network_interface: {network_interface_id: string!}
     credit_specification: {cpu_credits: string}
     metadata_options: {http_endpoint: string, http_tokens: string, http_put_response_hop_limit: number}
-    root_block_device: {volume_type: string, volume_size: number, encrypted: bool}
+    root_block_device: {volume_type: string, volume_size: number, encrypted: bool, delete_on_termination: bool}
   aws_internet_gateway: {vpc_id: string, id: string=}
   aws_key_pair: {key_name_prefix: string, public_key: string!, key_name: string=}
   aws_network_interface: {subnet_id: string!, security_groups: set, private_ips_count: number, id: string=, arn: string=}

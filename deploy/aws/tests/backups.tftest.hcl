@@ -19,3 +19,47 @@ run "backup_repository" {
     error_message = "the machines cannot prune backups, or can delete the password"
   }
 }
+
+run "destroy_keeps_the_data" {
+  assert {
+    condition     = !anytrue([for b in concat(values(aws_s3_bucket.state), aws_s3_bucket.photos) : b.force_destroy])
+    error_message = "a bucket would be emptied"
+  }
+  assert {
+    condition     = !aws_db_instance.acts[0].skip_final_snapshot && endswith(aws_db_instance.acts[0].final_snapshot_identifier, "-final")
+    error_message = "the database would leave no snapshot"
+  }
+  assert {
+    condition     = alltrue([for i in aws_instance.node : i.root_block_device[0].delete_on_termination])
+    error_message = "disks without photos would be kept"
+  }
+}
+
+run "destroy_keeps_disks_with_photos" {
+  variables {
+    database = ""
+  }
+  assert {
+    condition     = !anytrue([for i in aws_instance.node : i.root_block_device[0].delete_on_termination])
+    error_message = "the disk with the photos would be deleted"
+  }
+  assert {
+    condition     = yamldecode(aws_s3_object.acts[0].content).env.ACTS_MAX_STORAGE == "5"
+    error_message = "the photos can fill the disk"
+  }
+}
+
+run "destroy_data" {
+  variables {
+    destroy_data = true
+    acts_env     = { ACTS_PLAIN_HTTP = "true" }
+  }
+  assert {
+    condition     = alltrue([for b in concat(values(aws_s3_bucket.state), aws_s3_bucket.photos) : b.force_destroy]) && aws_db_instance.acts[0].skip_final_snapshot
+    error_message = "data would be kept, although destroy_data is set"
+  }
+  assert {
+    condition     = yamldecode(aws_s3_object.acts[0].content).env.ACTS_PLAIN_HTTP == "true"
+    error_message = "acts_env does not reach acts"
+  }
+}
