@@ -40,7 +40,12 @@ type User struct {
 	By    string `json:"by,omitempty"`
 	// Projects, if set, limits the role to these isolated projects.
 	Projects UserScope `json:"projects,omitempty" level:"18"`
+	// ExposedTo names a revoked admin who may have a copy of the bundle, having granted it directly or through others.
+	ExposedTo string `json:"exposed_to,omitempty" level:"23"`
 }
+
+// IsUnscopedAdmin reports whether the user manages the whole cluster, and so can read the join token.
+func (u User) IsUnscopedAdmin() bool { return u.Role == RoleAdmin && u.Projects == "" }
 
 // User returns the user with that name.
 func (t Trust) User(name string) (User, bool) {

@@ -55,3 +55,59 @@ func TestInvalidScopeIsNotReadAsUnscoped(t *testing.T) {
 		}
 	}
 }
+
+// teamAt returns a cluster whose admin bob has granted ann, who has granted ci. Root has granted eve.
+func teamAt(t *testing.T, level int) *State {
+	s := mustApply(t, &State{}, InitCluster{ClusterID: "c1", Level: level})
+	s = mustApply(t, s, PutToken{Token: JoinToken{Digest: "old", Expires: 99, Uses: 3}})
+	for _, user := range []User{
+		{Name: "bob", Role: RoleAdmin, By: "root on n1"}, {Name: "ann", Role: RoleAdmin, By: "bob"},
+		{Name: "ci", Role: RoleDeploy, By: "ann"}, {Name: "eve", Role: RoleDeploy, By: "root on n1"},
+	} {
+		user.Key = user.Name
+		s = mustApply(t, s, Grant{User: user})
+	}
+	return s
+}
+
+func TestRevokingAnAdminReplacesTheJoinToken(t *testing.T) {
+	s := teamAt(t, SafeDefaultsLevel)
+	s = mustApply(t, s, Revoke{Name: "eve", Token: &JoinToken{Digest: "new"}})
+	if token := s.Trust.Token; token.Digest != "old" {
+		t.Errorf("after a user with the role deploy: token = %+v, want the old one", token)
+	}
+
+	s = mustApply(t, s, Revoke{Name: "bob", Token: &JoinToken{Digest: "new"}})
+	if token := s.Trust.Token; token.Digest != "new" || token.Uses != 3 || token.Expires != 99 {
+		t.Errorf("after an admin: token = %+v, want a new one with the old limits", token)
+	}
+}
+
+func TestGrantsOfARevokedAdminStayMarkedUntilAnotherReplacesThem(t *testing.T) {
+	s := mustApply(t, teamAt(t, SafeDefaultsLevel-1), Revoke{Name: "bob"})
+	expect := func(when, want string) {
+		t.Helper()
+		got := ""
+		for _, user := range s.Trust.Users {
+			got += user.Name + ":" + user.ExposedTo + " "
+		}
+		if got != want {
+			t.Errorf("%s: users = %q, want %q", when, got, want)
+		}
+	}
+	grant := func(name, by string) {
+		s = mustApply(t, s, Grant{User: User{Name: name, Role: RoleAdmin, Key: "by " + by, By: by}})
+	}
+	expect("at the released level", "ann: ci: eve: ")
+
+	s = mustApply(t, teamAt(t, SafeDefaultsLevel), Revoke{Name: "bob"})
+	expect("after the revocation", "ann:bob ci:bob eve: ")
+
+	grant("ann", "ann")
+	grant("bob", "ann")
+	expect("after grants with an exposed bundle", "ann:bob bob:bob ci:bob eve: ")
+
+	grant("ann", "root on n1")
+	grant("ci", "ann")
+	expect("after grants from a node", "ann: bob:bob ci: eve: ")
+}

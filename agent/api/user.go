@@ -56,11 +56,15 @@ type UserInfo struct {
 	By    string    `json:"by"`
 	// Projects is set for a scoped user.
 	Projects fsm.UserScope `json:"projects,omitempty"`
+	// ExposedTo names a revoked admin who may have a copy of the user's bundle.
+	ExposedTo string `json:"exposed_to,omitempty"`
 }
 
 // RevocationResult reports how far a committed revocation has propagated.
 type RevocationResult struct {
 	Unconfirmed []string `json:"unconfirmed"` // nodes that have not confirmed it; each enforces it once it catches up
+	// TokenReplaced is set if the join token was replaced, because the revoked user could read it.
+	TokenReplaced bool `json:"token_replaced,omitempty"`
 }
 
 // Grant issues a client certificate for a user.
@@ -93,4 +97,24 @@ func ExpiringBundles(v *fsm.State, now time.Time) (out []Impairment) {
 				user.Name, user.Role, user.Projects.GrantFlags())})
 	}
 	return out
+}
+
+// ExposedBundles lists the valid bundles of which a revoked admin may have a copy. They do not make the cluster
+// impaired.
+func ExposedBundles(v *fsm.State, now time.Time) (out []Impairment) {
+	for _, user := range v.Trust.Users {
+		if user.ExposedTo == "" || user.Until < now.UnixMilli() {
+			continue
+		}
+		out = append(out, Impairment{What: "exposed bundle", Subject: user.Name,
+			Reason: fmt.Sprintf("%s was revoked, and may have a copy of the bundle of %s", user.ExposedTo, user.Name),
+			Meaning: fmt.Sprintf("on a node, replace it with 'orchctl grant %s --role %s%s', "+
+				"or remove it with 'orchctl revoke %[1]s'", user.Name, user.Role, user.Projects.GrantFlags())})
+	}
+	return out
+}
+
+// BundleProblems lists the bundles that an admin should replace.
+func BundleProblems(v *fsm.State, now time.Time) []Impairment {
+	return append(ExposedBundles(v, now), ExpiringBundles(v, now)...)
 }

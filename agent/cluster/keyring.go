@@ -68,9 +68,19 @@ func (k *Keyring) Grant(ctx context.Context, g api.GrantRequest, by string) (api
 	return out, nil
 }
 
-// Revoke removes a user's access, and waits briefly until all nodes enforce that.
+// Revoke removes a user's access, and waits briefly until all nodes enforce that. From
+// fsm.SafeDefaultsLevel on, it also replaces the join token if the user could read that.
 func (k *Keyring) Revoke(ctx context.Context, name, by string) error {
-	if _, err := k.proposer.Propose(ctx, fsm.Revoke{Name: name, By: by}); err != nil {
+	c := fsm.Revoke{Name: name, By: by}
+	if v := k.views.View(); v.AtLevel() >= fsm.SafeDefaultsLevel {
+		token, err := auth.NewJoinToken(v.Trust.Signer, k.auth.ClusterKey(), 0, 0)
+		if err != nil {
+			return err
+		}
+		c.Token = &token
+	}
+
+	if _, err := k.proposer.Propose(ctx, c); err != nil {
 		return err
 	}
 	k.proposer.waitForAllNodes(ctx, func(v *fsm.State) bool { _, ok := v.Trust.User(name); return !ok })

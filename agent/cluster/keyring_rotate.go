@@ -164,7 +164,9 @@ func (k *Keyring) Trust(ctx context.Context) (api.Trust, error) {
 	}
 
 	for _, p := range t.Users {
-		out.Users = append(out.Users, api.UserInfo{Name: p.Name, Role: p.Role, Until: at(p.Until), By: p.By, Projects: p.Projects})
+		out.Users = append(out.Users, api.UserInfo{
+			Name: p.Name, Role: p.Role, Until: at(p.Until), By: p.By, Projects: p.Projects, ExposedTo: p.ExposedTo,
+		})
 	}
 
 	for _, r := range t.Revoked {

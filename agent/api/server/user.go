@@ -35,9 +35,20 @@ func (s *Server) replyRevocation(w http.ResponseWriter, r *http.Request, err err
 }
 
 func (s *Server) revoke(w http.ResponseWriter, r *http.Request) {
-	s.replyRevocation(w, r, retry(r.Context(), notIdempotent, func(ctx context.Context, _ bool) error {
-		return s.backend.Users.Revoke(ctx, r.PathValue("name"), s.callerName(r))
-	}))
+	name, v := r.PathValue("name"), s.view()
+	user, _ := v.Trust.User(name)
+	err := retry(r.Context(), notIdempotent, func(ctx context.Context, _ bool) error {
+		return s.backend.Users.Revoke(ctx, name, s.callerName(r))
+	})
+	if err != nil {
+		writeError(w, err)
+		return
+	}
+
+	writeJSON(w, http.StatusOK, api.RevocationResult{
+		Unconfirmed:   append([]string{}, s.backend.Proposer.Unconfirmed(r.Context())...),
+		TokenReplaced: user.IsUnscopedAdmin() && s.view().Trust.Token.Digest != v.Trust.Token.Digest,
+	})
 }
 
 // maxGrantTTL limits the lifetime of a user's certificate.
@@ -72,14 +83,14 @@ func (s *Server) grant(w http.ResponseWriter, r *http.Request) {
 	reply(w, g, err)
 }
 
-// bundleNotes reports every expiring bundle to an unscoped admin, and their own to other users.
+// bundleNotes reports every expiring or exposed bundle to an unscoped admin, and their own to other users.
 func (s *Server) bundleNotes(r *http.Request) (notes []string) {
 	state, caller := s.backend.State, s.identify(r)
 	if s.scope != nil {
 		state = s.scope.StateReader // the scoped view has no users
 	}
 	isUnscopedAdmin := caller.Role == fsm.RoleAdmin && caller.Projects == ""
-	for _, b := range api.ExpiringBundles(state.View(), time.Now()) {
+	for _, b := range api.BundleProblems(state.View(), time.Now()) {
 		if b.Subject == caller.Name || isUnscopedAdmin {
 			notes = append(notes, b.Reason+": "+b.Meaning)
 		}

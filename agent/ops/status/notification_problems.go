@@ -22,7 +22,7 @@ func observeProblems(v *fsm.State, nodes map[string]api.NodeProblems, now int64)
 		seen.Problems = append(seen.Problems, p)
 	}
 
-	for _, i := range api.ExpiringBundles(v, time.UnixMilli(now)) {
+	for _, i := range api.BundleProblems(v, time.UnixMilli(now)) {
 		seen.Problems = append(seen.Problems, problemOf(i))
 	}
 

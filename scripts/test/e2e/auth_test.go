@@ -47,6 +47,38 @@ func grantAndLogIn(t *testing.T, ctx context.Context, by *testcluster.Node, name
 	return user
 }
 
+// checkRevokedAdmin lets p-admin, who has granted eve, revoke their own access.
+func checkRevokedAdmin(t *testing.T, ctx context.Context, n *testcluster.Node, admin remoteUser) {
+	t.Helper()
+	ctl := func(args ...string) string {
+		t.Helper()
+		out, err := n.Ctl(ctx, args...)
+		if err != nil {
+			t.Fatalf("%v: %v, %s", args, err, out)
+		}
+		return out
+	}
+
+	token := ctl("token", "show")
+	// The node may close the connection before it has responded.
+	out, _ := admin.ctl(ctx, "--addr", n.IP+":7480", "revoke", "p-admin")
+	if ctl("token", "show") == token {
+		t.Errorf("the join token is the same after: %s", out)
+	}
+	if out := ctl("status"); !strings.Contains(out, "may have a copy of the bundle of eve") {
+		t.Errorf("status does not name the bundle that p-admin has granted:\n%s", out)
+	}
+
+	grantAndLogIn(t, ctx, n, "eve", "admin")
+	if out := ctl("status"); strings.Contains(out, "may have a copy") {
+		t.Errorf("status names a bundle that was replaced:\n%s", out)
+	}
+
+	if out := ctl("revoke", "eve"); !strings.Contains(out, "replaced the join token") {
+		t.Errorf("revoke eve printed %q, want it to say that the join token was replaced", out)
+	}
+}
+
 // Remote users can do exactly what their role allows, on every node, and lose access as soon as
 // they are revoked. Every change records who made it.
 func TestRolesAreEnforced(t *testing.T) {
@@ -112,6 +144,8 @@ func TestRolesAreEnforced(t *testing.T) {
 			t.Errorf("no %q in\n%s", want, out)
 		}
 	}
+
+	checkRevokedAdmin(t, ctx, n1, users["admin"])
 }
 
 // Each kind of invalid token gets its own error, and retrying an interrupted join does not use the

@@ -29,8 +29,13 @@ func (a Commands) revoke(ctx context.Context, c *api.Client, args []string) erro
 	}
 
 	granted := validGrantsOf(name, trust.Users, time.Now())
-	err = a.PrintResult(map[string]any{"revoked": name, "unconfirmed": o.Unconfirmed, "granted": granted},
-		"revoked access for %s%s", name, DescribeUnconfirmed(o))
+	text := "revoked access for " + name
+	if o.TokenReplaced {
+		text += ", and replaced the join token"
+	}
+	err = a.PrintResult(map[string]any{
+		"revoked": name, "unconfirmed": o.Unconfirmed, "granted": granted, "token_replaced": o.TokenReplaced,
+	}, "%s%s", text, DescribeUnconfirmed(o))
 
 	if trustErr != nil {
 		fmt.Fprintf(a.Stderr, "warning: could not list the users that %s granted; to see them, run:\n"+
@@ -45,9 +50,10 @@ func (a Commands) revoke(ctx context.Context, c *api.Client, args []string) erro
 		fmt.Fprintf(a.Stderr, "    orchctl revoke %s  # %s, granted by %s\n", u.Name, u.Role, u.By)
 	}
 
-	if slices.ContainsFunc(trust.Users, func(u api.UserInfo) bool {
+	knowsToken := slices.ContainsFunc(trust.Users, func(u api.UserInfo) bool {
 		return u.Name == name && u.Role == fsm.RoleAdmin && u.Projects == ""
-	}) {
+	})
+	if knowsToken && !o.TokenReplaced { // the cluster's upgrade is not finished
 		fmt.Fprintf(a.Stderr, "warning: as an admin, %s may have read the join token; replace it:\n"+
 			"    orchctl token rotate\n", name)
 	}

@@ -63,7 +63,11 @@ func trustTable(w io.Writer, t api.Trust) {
 	}
 	for _, p := range t.Users {
 		projects := cmp.Or(strings.Join(p.Projects.Projects(), ","), "(all)")
-		cli.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", p.Name, p.Role, cli.FormatTime(p.Until), p.By, projects)
+		by := p.By
+		if p.ExposedTo != "" {
+			by += " (" + p.ExposedTo + " may have a copy)"
+		}
+		cli.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", p.Name, p.Role, cli.FormatTime(p.Until), by, projects)
 	}
 
 	if len(t.Revoked) > 0 {
