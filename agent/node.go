@@ -301,7 +301,7 @@ func (n *Node) wireAPI(eng containerEngine) {
 		Self: cfg.NodeID, Dir: filepath.Join(cfg.DataDir, datadir.LogsDir), Keep: time.Duration(cfg.LogsKeep), MaxSize: cfg.LogsMaxSize.Bytes(),
 		Engine: eng, Timed: cfg.Engine == "docker", Containers: n.runner.Containers, Saved: n.logs.SavedOutput,
 		DeleteSaved: n.runner.DeleteSavedOutput, View: m.Views.View, Peer: m.Peers.Client, Requests: n.requestLog,
-		Logger: n.log,
+		Unseal: m.Keyring.Unseal, Logger: n.log,
 	})
 	eng.BeforeRemoval(n.history.Keep)
 

@@ -62,11 +62,22 @@ func isPlainSetting(name, value string) bool {
 // RedactSecrets returns a container's output, or an error that may repeat its command, as PlainText
 // with "(secret)" in place of the secrets of all revisions. Call it before shortening the text.
 func (sv Service) RedactSecrets(text string, unseal func(appspec.Spec) (appspec.Spec, error)) string {
-	forms, last := secretForms{}, appspec.Spec{}
+	forms := secretForms{}
+	if text != "" {
+		forms.addService(sv, unseal)
+	}
+	return forms.redact(text)
+}
+
+// secretForms is the set of strings that give a secret away.
+type secretForms map[string]bool
+
+func (forms secretForms) addService(sv Service, unseal func(appspec.Spec) (appspec.Spec, error)) {
+	var last appspec.Spec
 	for _, r := range sv.Revisions {
 		secrets := appspec.Spec{SecretArgs: r.Spec.SecretArgs, SecretEnv: r.Spec.SecretEnv, EnvSet: r.Spec.EnvSet,
 			Files: r.Spec.Files}
-		if text == "" || !r.Spec.HasSecrets() || reflect.DeepEqual(secrets, last) { // most revisions keep them
+		if !r.Spec.HasSecrets() || reflect.DeepEqual(secrets, last) { // most revisions keep them
 			continue
 		}
 		last = secrets
@@ -74,11 +85,7 @@ func (sv Service) RedactSecrets(text string, unseal func(appspec.Spec) (appspec.
 			forms.addSpec(s)
 		}
 	}
-	return forms.redact(text)
 }
-
-// secretForms is the set of strings that give a secret away.
-type secretForms map[string]bool
 
 func (forms secretForms) addSpec(s appspec.Spec) {
 	for _, value := range s.SecretArgs {

@@ -73,6 +73,9 @@ type LogSearch struct {
 	Follow  bool
 	// Requests selects the recorded requests instead of the output; see RequestQuery.
 	Requests bool
+	// Masked makes Grep see each line without its secrets, which a series of searches would otherwise spell out.
+	// The node that the user has called sets it.
+	Masked bool
 }
 
 // Limits of a LogSearch.
@@ -153,6 +156,9 @@ func (q LogSearch) values() url.Values {
 	}
 	if q.Follow {
 		v.Set("follow", "1")
+	}
+	if q.Masked {
+		v.Set("masked", "1")
 	}
 	return v
 }

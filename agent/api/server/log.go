@@ -40,7 +40,9 @@ func (s *Server) logs(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	if err := s.backend.Logs.Logs(r.Context(), q, &flushWriter{w, http.NewResponseController(w)}); err != nil && r.Context().Err() == nil {
+	out := &maskingWriter{to: &flushWriter{w, http.NewResponseController(w)}, mask: s.secretMask(r), service: q.Service}
+	err = s.backend.Logs.Logs(r.Context(), q, out)
+	if err := cmp.Or(err, out.flush()); err != nil && r.Context().Err() == nil {
 		fmt.Fprintf(w, "orchd: log stream of %s failed: %v\n", q.Service, err)
 	}
 }
@@ -82,7 +84,9 @@ func (s *Server) crashLogs(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	logs, err := s.backend.Logs.CrashLogs(r.Context(), q)
+	mask := s.secretMask(r)
 	for i, l := range logs {
+		logs[i].Text = mask.Hide(l.Service, l.Text)
 		logs[i].How = api.DisplayRowReason(l.How)
 	}
 	reply(w, s.ownCrashLogs(logs), err)
@@ -107,7 +111,7 @@ const (
 func readLogSearch(r *http.Request, kind logKind) (q api.LogSearch, err error) {
 	v := r.URL.Query()
 	q = api.LogSearch{Sources: distinct(v["source"]), Project: v.Get("project"), Grep: v.Get("grep"),
-		Follow: v.Get("follow") == "1"}
+		Follow: v.Get("follow") == "1", Masked: v.Get("masked") == "1"}
 	q.Requests = kind == requestLogs
 	var errs [3]error
 	q.Tail, errs[0] = queryInt(r, "tail")
@@ -125,7 +129,17 @@ func (s *Server) searchLogs(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	streamJSON(w, func(emit func(api.LogEntry) error) error { return s.searchLogsInScope(r.Context(), q, emit) })
+
+	mask := s.secretMask(r)
+	q.Masked = mask != nil
+	streamJSON(w, func(emit func(api.LogEntry) error) error {
+		return s.searchLogsInScope(r.Context(), q, func(e api.LogEntry) error {
+			if e.Notice == "" {
+				e.Line = mask.Hide(e.Service, e.Line)
+			}
+			return emit(e)
+		})
+	})
 }
 
 func (s *Server) searchNodeLogs(w http.ResponseWriter, r *http.Request) {

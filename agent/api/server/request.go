@@ -61,6 +61,7 @@ func (s *Server) searchRequests(w http.ResponseWriter, r *http.Request) {
 	out := api.RequestReport{Notices: []api.LogEntry{}}
 	groups := newRequestSummary()
 	latest := latestRequests{limit: each}
+	mask := s.secretMask(r)
 
 	err = s.searchLogsInScope(r.Context(), q, func(e api.LogEntry) error {
 		var request api.RecordedRequest
@@ -78,6 +79,7 @@ func (s *Server) searchRequests(w http.ResponseWriter, r *http.Request) {
 		request.At = e.At
 		request.Service = e.Service
 		request.Node = e.Node
+		request.Path = mask.Hide(e.Service, request.Path)
 		out.Count += request.Count
 
 		if each == 0 {

@@ -13,6 +13,7 @@ import (
 	"orch/agent/runner"
 	"orch/agent/runner/engine"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // Engine reads the output of containers.
@@ -30,6 +31,8 @@ type Config struct {
 	Engine  Engine
 	Timed   bool // the engine records the time of each line
 	View    func() *fsm.State
+	// Unseal decrypts the secrets that a masked search must not find.
+	Unseal func(appspec.Spec) (appspec.Spec, error)
 	// Containers lists this node's containers.
 	Containers func(context.Context) ([]engine.Container, error)
 	// Saved writes what the runner has saved of a finished container or, with number 0, of the last

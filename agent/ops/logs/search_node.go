@@ -11,6 +11,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/lib/merge"
 	"orch/agent/runner/engine"
+	"orch/fsm"
 )
 
 // sourcesNotice is the first entry that a node sends to another. Its line lists the sources of the search
@@ -33,7 +34,11 @@ func (h *History) SearchNodeLogs(ctx context.Context, q api.LogSearch, projects 
 		h = h.cfg.Requests.files
 	}
 
-	s, began := nodeSearch{h, selection{q, projects}, newPattern(q.Grep)}, time.Now()
+	s, began := nodeSearch{History: h, selection: selection{q, projects}, grep: newPattern(q.Grep)}, time.Now()
+	if q.Masked && q.Grep != "" && !q.Requests {
+		s.mask = fsm.NewSecretMask(h.cfg.View, h.cfg.Unseal)
+	}
+
 	for _, notice := range s.openingNotices() {
 		if err := emit(notice); err != nil {
 			return err

@@ -121,6 +121,23 @@ func TestSearchSelectsLines(t *testing.T) {
 	}
 }
 
+func TestMaskedSearchCannotSpellOutASecret(t *testing.T) {
+	f := newSearchFixture(t)
+	f.cfg.Unseal = func(s appspec.Spec) (appspec.Spec, error) { return s, nil }
+	f.state.Services[0].Revisions = []fsm.Revision{
+		{Number: 2, Spec: appspec.Spec{SecretEnv: map[string]string{"PIN": "4711"}}},
+	}
+	f.keep(archive.Service{Name: "web", Added: 10, Project: "shop", ProjectCreated: 5}, "1", 2, 4711, 4712)
+	f.Archive.Wait(t.Context(), func(archive.Container) bool { return true })
+
+	for masked, want := range map[bool]string{false: "4711 4712", true: "4712"} {
+		got, err := f.search(api.LogSearch{Sources: []string{"web"}, Grep: "^47", Masked: masked})
+		if got != want || err != nil {
+			t.Errorf("search with Masked = %t: %q, %v; want %q", masked, got, err, want)
+		}
+	}
+}
+
 func TestSearchReportsWhatIsMissing(t *testing.T) {
 	f := newSearchFixture(t)
 	f.Archive.Keep(t.Context(), archive.Container{Service: archive.Service{Name: "queue", Added: 11}, ID: "x", Replica: "1"},

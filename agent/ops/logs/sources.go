@@ -16,6 +16,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/ops/logs/archive"
 	"orch/agent/runner/engine"
+	"orch/fsm"
 )
 
 // source is a container on this node, a file of the archive, or output that the runner has saved.
@@ -38,6 +39,15 @@ type nodeSearch struct {
 	*History
 	selection
 	grep *pattern
+	mask *fsm.SecretMask // nil unless grep must not see secrets
+}
+
+// matches reports whether grep, which is the goroutine's clone, selects a line of a service.
+func (s nodeSearch) matches(grep *pattern, service string, line []byte) bool {
+	if s.mask != nil {
+		line = []byte(s.mask.Hide(service, string(line)))
+	}
+	return grep.matches(line)
 }
 
 func (s nodeSearch) selects(c archive.Container) bool {
@@ -136,7 +146,7 @@ func (s nodeSearch) entries(ctx context.Context, src source, o engine.Output) it
 
 			size += archive.StoredSize(text)
 			timed := len(stamp) > 0
-			if (timed && isOutsidePeriod(stamp)) || !grep.matches(text) {
+			if (timed && isOutsidePeriod(stamp)) || !s.matches(grep, e.Service, text) {
 				return nil
 			}
 
