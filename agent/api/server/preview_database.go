@@ -97,7 +97,7 @@ func splitURLHost(address string) (host, port string) {
 	return strings.ToLower(address), port
 }
 
-// databaseURLs returns the URLs in an unsealed spec that may be those of databases.
+// databaseURLs returns the URLs in an unsealed spec that may be those of databases, also if they are given in parts.
 func databaseURLs(spec appspec.Spec) (urls []databaseURL) {
 	values := map[string]string{"command": strings.Join(slices.Concat(spec.Entrypoint, spec.Command), " "), "before": strings.Join(spec.Before, " ")}
 	for _, variables := range []map[string]string{spec.Environment(), spec.SecretArgs} {
@@ -114,7 +114,7 @@ func databaseURLs(spec appspec.Spec) (urls []databaseURL) {
 			}
 		}
 	}
-	return urls
+	return append(urls, databasesInParts(spec.Environment())...)
 }
 
 // leadsOutside reports whether a host of a URL is not one of the preview's own services.
@@ -183,7 +183,7 @@ func checkPreviewDatabase(v *fsm.State, keys Unsealer, spec appspec.Spec) error 
 
 		for _, their := range databaseURLs(theirs) {
 			if key := index.keyOf(their); key != "" {
-				return fmt.Errorf("%w: %s of service %s is the URL of a database that project %s uses, so a migration in the preview would change its data: give the preview a database of its own, or ask an admin to run 'orchctl project set %[4]s --preview-shared-database'",
+				return fmt.Errorf("%w: %s of service %s points to a database that project %s uses, so a migration in the preview would change its data: give the preview a database of its own, or ask an admin to run 'orchctl project set %[4]s --preview-shared-database'",
 					fsm.ErrProjectConflict, key, spec.NameInFile(), sv.Spec.Project)
 			}
 		}

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"strings"
 	"testing"
 
@@ -71,6 +72,59 @@ func TestSameDatabaseInAnotherSpelling(t *testing.T) {
 			t.Errorf("%s: same database = %t, want %t", url, !want, want)
 		}
 	}
+}
+
+func TestPreviewMayNotUseItsParentsDatabaseInParts(t *testing.T) {
+	variables := func(text string) appspec.Spec {
+		spec := appspec.Spec{Name: "web", Project: "shop-a", Env: map[string]string{}}
+		for entry := range strings.FieldsSeq(text) {
+			key, value, _ := strings.Cut(entry, "=")
+			spec.Env[key] = value
+		}
+		return spec
+	}
+
+	const laravel = "DB_HOST=pg.example DB_PORT=5432 DB_USERNAME=app DB_DATABASE=shop"
+	for _, c := range []struct {
+		parent, preview string // an empty preview has the parent's variables
+		refused         bool
+	}{
+		{laravel, "", true},
+		{"PGHOST=pg.example PGDATABASE=shop", "", true},
+		{"WORDPRESS_DB_HOST=192.0.2.7:3306 WORDPRESS_DB_NAME=blog", "", true},
+		{"database__connection__host=sql.example database__connection__database=ghost", "", true},
+		{"URL=postgres://app@pg.example/shop", laravel, true},
+		{laravel, laravel + " DB_DATABASE=preview", false},
+		{laravel, laravel + " DB_PORT=5433", false},
+		{"DB_HOST=db DB_NAME=shop", "", false},
+		{"PGHOST=/var/run/postgresql", "", false},
+		{"DB_HOST=localhost", "", false},
+		{"MYSQL_ROOT_HOST=%", "", false},
+		{"SMTP_HOST=mail.example GPG_HOST=keys.example ALLOWED_HOST=shop.example", "", false},
+	} {
+		parent := variables(c.parent)
+		parent.Project = "shop"
+		v := &fsm.State{Services: []fsm.Service{{Name: "web", Spec: parent}}, Projects: []fsm.Project{
+			{Name: "shop", Names: []string{"db"}}, {Name: "shop-a", Isolated: true, Preview: fsm.Preview{Parent: "shop"}},
+		}}
+
+		err := checkPreviewDatabase(v, markingKeys{}, variables(cmp.Or(c.preview, c.parent)))
+		if (err != nil) != c.refused {
+			t.Errorf("%q under %q: error = %v, want refused: %t", c.preview, c.parent, err, c.refused)
+		}
+	}
+}
+
+func FuzzDatabasesInParts(f *testing.F) {
+	f.Add("DB_HOST", "[::1]:5432,db")
+	f.Fuzz(func(t *testing.T, key, value string) {
+		for _, u := range databasesInParts(map[string]string{key: value}) {
+			leadsOutside(&fsm.State{}, fsm.Project{}, appspec.Spec{}, u.hosts)
+			if u.key != key || u.hosts != value {
+				t.Errorf("%s=%s was read as %+v", key, value, u)
+			}
+		}
+	})
 }
 
 func FuzzDatabaseURLs(f *testing.F) {
