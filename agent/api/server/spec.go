@@ -77,6 +77,9 @@ func (s *Server) readSpec(w http.ResponseWriter, r *http.Request) (appspec.Spec,
 	if err := checkClientRelease(v, r, spec); err != nil && !restored {
 		return spec, err
 	}
+	if err := checkZoneKeys(v, s.identify(r), spec); err != nil {
+		return spec, err
+	}
 
 	spec, err = plan.Resolve(v, spec, plan.ResolveOptions{Restored: restored, KeepProject: r.URL.Query().Get("keep_project") == "1"})
 	if err == nil && !restored {
