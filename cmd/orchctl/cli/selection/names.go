@@ -46,6 +46,8 @@ func (p Project) Service(name string) (Target, error) {
 		return Target{}, fmt.Errorf("%w: %q; name its preview's project, as in '-p %s'; 'orchctl project ls' lists them", fsm.ErrNoSuchService, name, p.previewWith(name))
 	case defined || own.Name != "":
 		return p.outside("service", name, own.Name, owner)
+	case slices.ContainsFunc(owner.Services, func(s api.ProjectService) bool { return s.NameInFile == name }):
+		return p.foreign("service", name, owner), nil
 	}
 
 	return Target{Name: name}, nil
@@ -130,6 +132,9 @@ func (p Project) Volume(ctx context.Context, c *api.Client, name string) (Target
 	mayMeanOtherVolume := defined && (owner.Name != "" || p.Isolated)
 	if own != "" || mayMeanOtherVolume {
 		return p.outside("volume", name, own, owner)
+	}
+	if slices.ContainsFunc(owner.Volumes, func(v api.ProjectVolume) bool { return v.NameInFile == name }) {
+		return p.foreign("volume", name, owner), nil
 	}
 
 	return Target{Name: name}, nil

@@ -48,7 +48,23 @@ func TestIsolatedDirectoryNeverLeadsOutside(t *testing.T) {
 	clitest.WriteTestFile(t, "compose.yaml", "name: staging\nservices: {db: {image: postgres}}\n")
 	clitest.WantRejectedWithoutChange(t, c.FakeLeader, "service rm web", "does not define web, which is called staging-web")
 	clitest.WantRejectedWithoutChange(t, c.FakeLeader, "volume rm db-data --yes", "which is called staging-db-data")
-	wantExecIn(t, "cache", "cache", "") // the file does not define it any more
+	wantExecIn(t, "cache", "cache", "warning: project staging .* has no service cache; .* of project live .*")
+}
+
+func TestNameThatTheFileLacksChangesNoIsolatedProject(t *testing.T) {
+	c := clitest.ServeTwoCopies(t, false)
+	clitest.MustRun(t, "project", "isolate", "live", "--yes")
+	clitest.WriteTestFile(t, "compose.yaml", "name: blog\nservices: {app: {image: ghost}}\n")
+
+	for _, args := range []string{"stop db --yes", "exec db -- true", "volume rm db-data --yes"} {
+		clitest.WantRejectedWithoutChange(t, c.FakeLeader, args, "of project live, pass -p live")
+	}
+	wantExecIn(t, "-p live db", "db", "project live .*")
+	wantExecIn(t, "staging-db", "staging-db", "") // the prefix names the project
+
+	if _, stderr, err := clitest.RunWithStreams(t, "history db"); err != nil || !strings.Contains(stderr, "project live") {
+		t.Errorf("history db: %v with %q, want only a warning", err, stderr)
+	}
 }
 
 func TestDirectoryOfARemovedProjectNeverLeadsIntoAnIsolatedOne(t *testing.T) {
