@@ -8,8 +8,8 @@ import (
 	"orch/fsm"
 )
 
-// secretMask returns the mask for a user with the role read, and nil for other callers. Whoever may deploy can read
-// the secrets with exec, and a node masks what it passes on.
+// secretMask returns the mask for a user with the role read, and nil for other callers. A user who may deploy can
+// read the secrets with exec, and a node masks what it passes on.
 func (s *Server) secretMask(r *http.Request) *fsm.SecretMask {
 	if s.identify(r).Role != fsm.RoleRead || s.backend.Unsealer == nil {
 		return nil

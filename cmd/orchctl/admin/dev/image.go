@@ -39,7 +39,7 @@ func (d *devCluster) actsSpec() (appspec.Spec, error) {
 		}
 	}
 
-	s.Turn = "exact"               // one can watch it move, and a commit for each request costs little on one machine
+	s.Turn = "exact" // one can watch it move, and a commit for each request costs little on one machine
 	if d.engine != engineDocker {
 		return s, nil
 	}
