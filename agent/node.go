@@ -364,7 +364,7 @@ func (n *Node) newAPIServer() *server.Server {
 		WrittenFiles: mounts.WrittenFilesLister{
 			Self: n.cfg.NodeID, View: m.Views.Committed, Client: m.Peers.Client, ListLocal: n.runner.WrittenFiles,
 		},
-		Closer:  n.network,
+		Closer: n.network, Isolation: n.network,
 		Copier:  n.copier,
 		Ports:   portOpener{n},
 		Exports: n.recovery, LogSearch: n.history, Audit: n.audit, Forwarder: &routing.Forwarder{Self: n.cfg.NodeID, Peers: m.Peers, Dial: n.network.Tunnel.Dial},

@@ -187,6 +187,8 @@ const (
 
 	KindRestoreOpenedBackup Kind = 185
 
+	KindAdoptProject Kind = 186
+
 	KindSetDNSLogin     Kind = 200
 	KindSetDNSAddresses Kind = 201
 	KindReportDNS       Kind = 202
@@ -409,6 +411,7 @@ var formats = [256]commandFormat{
 	KindPutProject:    formatOf[PutProject](1, allowedInRollback),
 	KindRemoveProject: formatOf[RemoveProject](1, allowedInRollback),
 	KindDefineNames:   formatOf[DefineNames](1, allowedInRollback),
+	KindAdoptProject:  formatOf[AdoptProject](1, allowedInRollback),
 
 	KindDropKeptEnv:    formatOf[DropKeptEnv](1, allowedInRollback),
 	KindRestoreKeptEnv: formatOf[RestoreKeptEnv](1, allowedInRollback),

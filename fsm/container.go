@@ -77,7 +77,7 @@ type Container struct {
 	// CheckedUntil is the time (ms) at which Checked was last cleared.
 	CheckedUntil int64 `json:"checked_until,omitempty" level:"14"`
 
-	// OnDefaultNetwork is true if this generation began before its project was isolated.
+	// OnDefaultNetwork is true if this generation began before its project was isolated or adopted.
 	OnDefaultNetwork bool `json:"on_default_network,omitempty" level:"18"`
 	// WasHealthy is true once this generation has passed its health check.
 	WasHealthy bool `json:"was_healthy,omitempty" level:"18"`

@@ -154,6 +154,11 @@ func (c SetEnv) setKept(d *draft, change ServiceEnv) (ReplacedEnv, error) {
 	if present || kept.Index != change.Base || kept.Service != change.Service {
 		return ReplacedEnv{}, fmt.Errorf("%w: the variables of service %s", ErrStale, change.Service)
 	}
+	if d.AtLevel() >= SafeDefaultsLevel {
+		if err := d.addIsolatedProject(change.Project); err != nil {
+			return ReplacedEnv{}, err
+		}
+	}
 	if err := cmp.Or(d.CheckNoDataRollback(change.Project), d.prepareKeptEnv(kept)); err != nil {
 		return ReplacedEnv{}, err
 	}
@@ -166,7 +171,7 @@ func (c SetEnv) setKept(d *draft, change ServiceEnv) (ReplacedEnv, error) {
 	return replaced, nil
 }
 
-// prepareKeptEnv checks the names of a record, and adds an open project if there is none, as an apply would.
+// prepareKeptEnv checks the names of a record, and adds an open project if there is none.
 func (d *draft) prepareKeptEnv(k KeptEnv) error {
 	if !appspec.ValidProjectName(k.Project) {
 		return fmt.Errorf("%w: project %.80q: expected %s", ErrOutOfRange, k.Project, appspec.ExpectedProjectName)

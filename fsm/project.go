@@ -55,6 +55,11 @@ type Project struct {
 	DeletableVolumes []string `json:"deletable_volumes,omitempty"`
 	// OriginalNames are what its name, and those of its services and volumes, were converted from. Oldest first.
 	OriginalNames []OriginalName `json:"original_names,omitempty" level:"23"`
+	// PlainNames marks an isolated project that its first use has created. Its new services and volumes need no
+	// prefix. Such a service's name is free again after its removal, so it is not among KeptServices.
+	PlainNames bool `json:"plain_names,omitempty" level:"23"`
+	// FormerName is its name before the last AdoptProject.
+	FormerName string `json:"former_name,omitempty" level:"23"`
 
 	Preview Preview `json:"preview,omitzero"`
 }

@@ -75,7 +75,7 @@ func (p PutProject) apply(d *draft) (any, error) {
 	return nil, nil
 }
 
-// isolate marks the project's containers, which the leader then replaces one after another.
+// isolate isolates a project, which keeps the names of what it has.
 func (d *draft) isolate(p *Project) {
 	p.KeptVolumes = d.ProjectVolumes(p.Name)
 	for _, sv := range d.ProjectServices(p.Name) {
@@ -83,9 +83,14 @@ func (d *draft) isolate(p *Project) {
 	}
 	p.Isolated = true
 	p.define(p.OutsideNames)
+	d.markContainersToMove(p.Name)
+}
+
+// markContainersToMove makes the leader replace a project's containers, one after another.
+func (d *draft) markContainersToMove(project string) {
 	d.Containers = slices.Clone(d.Containers)
 	for i := range d.Containers {
-		if sv, _ := d.Service(d.Containers[i].Service); sv.Spec.Project == p.Name {
+		if sv, _ := d.Service(d.Containers[i].Service); sv.Spec.Project == project {
 			d.Containers[i].OnDefaultNetwork = true
 		}
 	}
@@ -100,7 +105,9 @@ func (d *draft) keepServiceName(p *Project, name string) {
 
 // keepRestoredNames reserves the names from before the isolation that a restore brings back.
 func (d *draft) keepRestoredNames(p *Project, spec appspec.Spec) {
-	d.keepServiceName(p, spec.Name)
+	if !p.PlainNames {
+		d.keepServiceName(p, spec.Name)
+	}
 	for _, v := range spec.Volumes {
 		if owner, _ := d.VolumeOwner(v.Name); owner == p.Name && !hasValue(spec.Separated.Volumes, v.Name) && !slices.Contains(p.KeptVolumes, v.Name) {
 			p.KeptVolumes = append(slices.Clip(p.KeptVolumes), v.Name)
@@ -112,6 +119,11 @@ func (d *draft) keepRestoredNames(p *Project, spec appspec.Spec) {
 func (d *draft) editProject(name string) (*Project, error) {
 	if _, ok := d.Project(name); !ok && len(d.Projects) >= MaxProjects {
 		// Scripts that apply one project for each branch never remove the records.
+		for _, p := range d.Projects {
+			if p.PlainNames && p.Settings.IsZero() && d.isUnused(p.Name) {
+				d.dropProject(p.Name)
+			}
+		}
 		d.Projects = filter(d.Projects, func(p Project) bool {
 			return p.Isolated || !p.Settings.IsZero() || !d.isUnused(p.Name)
 		})
@@ -233,7 +245,7 @@ func (d *draft) dropFromSharedWith(project string) {
 }
 
 // DefineNames records the names that a project's file defines, including those of services that it
-// does not start. It adds an open project if there is no record.
+// does not start. It adds the project if there is no record.
 type DefineNames struct {
 	Project string   `json:"project" level:"18"`
 	Names   []string `json:"names,omitempty"`
@@ -247,6 +259,8 @@ type DefineNames struct {
 	Volumes []string `json:"volumes,omitempty"`
 	// Originals replace the entries of Project.OriginalNames that have the same kind and name.
 	Originals []OriginalName `json:"originals,omitempty" level:"23"`
+	// IsolateNew makes the project an isolated one with Project.PlainNames if it is new, instead of an open one.
+	IsolateNew bool `json:"isolate_new,omitempty" level:"23"`
 }
 
 // Kind implements Command.
@@ -260,6 +274,11 @@ func (n DefineNames) apply(d *draft) (any, error) {
 	}
 	for _, o := range n.Originals {
 		if err := o.Validate(); err != nil {
+			return nil, err
+		}
+	}
+	if n.IsolateNew {
+		if err := d.addIsolatedProject(n.Project); err != nil {
 			return nil, err
 		}
 	}

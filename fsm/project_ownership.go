@@ -8,13 +8,13 @@ import (
 	"orch/fsm/appspec"
 )
 
-// SharedUse is a host or a volume that a spec begins to use although another project has it.
+// SharedUse is a host, a volume or a host path that a spec begins to use although another project has it.
 type SharedUse struct {
-	Kind string `json:"kind"` // "route", "volume" or SharedCertificate
+	Kind string `json:"kind"` // "route", "volume", "path" or SharedCertificate
 	Name string `json:"name"`
 	// Project is the other project, or "" for services that have none.
 	Project string `json:"project"`
-	// NeedsShare is set if either project is isolated; see PutService.Share.
+	// NeedsShare is set if either project is isolated, and for a path; see PutService.Share.
 	NeedsShare bool `json:"needs_share,omitempty"`
 }
 
@@ -26,6 +26,9 @@ func (u SharedUse) describe(owner string) string {
 	}
 	if u.Kind == "route" {
 		return fmt.Sprintf("route %s is on a host that %s serves", u.Name, owner)
+	}
+	if u.Kind == "path" {
+		return fmt.Sprintf("host path %s is also written to by %s", u.Name, owner)
 	}
 	return fmt.Sprintf("volume %s belongs to %s", u.Name, owner)
 }
@@ -51,6 +54,9 @@ func (s *State) SharedUses(spec appspec.Spec) (uses []SharedUse) {
 	seen := map[SharedUse]bool{}
 	add := func(kind, name, project string) {
 		use := SharedUse{kind, name, project, s.IsIsolated(project) || s.IsIsolated(spec.Project)}
+		if kind == "path" {
+			use.NeedsShare = s.AtLevel() >= SafeDefaultsLevel
+		}
 		if !seen[use] {
 			seen[use] = true
 			uses = append(uses, use)
@@ -76,8 +82,29 @@ func (s *State) SharedUses(spec appspec.Spec) (uses []SharedUse) {
 		}
 	}
 
+	for _, m := range spec.Mounts {
+		if old.Removing || !old.Spec.WritesBelow(m.Source) {
+			for _, project := range s.otherPathWriters(spec, m) {
+				add("path", m.Source, project)
+			}
+		}
+	}
+
 	s.certificateUses(spec, add)
 	return uses
+}
+
+// otherPathWriters returns the other projects that may write to the same files as a mount. A service that is being
+// removed does not count, so that a path can pass from one project to another.
+func (s *State) otherPathWriters(spec appspec.Spec, m appspec.Mount) (projects []string) {
+	for i := range s.Services {
+		other := &s.Services[i]
+		isOthers := other.Name != spec.Name && other.Spec.Project != spec.Project
+		if isOthers && !other.Removing && slices.ContainsFunc(other.Spec.Mounts, m.SharesWrites) {
+			projects = append(projects, other.Spec.Project)
+		}
+	}
+	return projects
 }
 
 // otherHostUsers returns the other projects that serve some requests for a host. A service without
@@ -174,7 +201,7 @@ func (d *draft) reserveVolumes(p PutService) {
 		}
 
 		hasOwnData := p.Shadowed || d.claimsRestored(p, v.Name) || d.isTakenOverBy(p.Spec.Project, v.Name)
-		if hasOwnData || len(d.DataLocations(v.Name)) == 0 {
+		if hasOwnData || record.PlainNames || len(d.DataLocations(v.Name)) == 0 {
 			record.KeptVolumes = append(slices.Clip(record.KeptVolumes), v.Name)
 		}
 	}
@@ -226,6 +253,9 @@ func (s *State) checkOwnership(p PutService) error {
 		taken := use.describe(s.describeOwner(use.Project))
 		own := use.Kind == "volume" && slices.Contains(p.OwnVolumes, use.Name)
 		switch {
+		case use.Kind == "path" && use.NeedsShare && !p.Share:
+			return fmt.Errorf("%w: %s: use another path or a volume, mount it read-only, "+
+				"or allow it with 'orchctl apply --share'", ErrProjectConflict, taken)
 		case own && use.NeedsShare:
 			return fmt.Errorf("%w: %s: give the volume another name in the file", ErrProjectConflict, taken)
 		case own && p.KeepProject:
@@ -267,7 +297,8 @@ func (s *State) checkServiceOwner(p PutService) error {
 	return nil
 }
 
-// checkIsolatedNames requires that what is new in an isolated project is called PROJECT-NAME.
+// checkIsolatedNames requires that what is new in an isolated project is called PROJECT-NAME, unless the
+// project has PlainNames.
 func (s *State) checkIsolatedNames(p PutService) error {
 	spec := p.Spec
 	if !s.IsIsolated(spec.Project) {
@@ -290,6 +321,10 @@ func (s *State) checkIsolatedNames(p PutService) error {
 				return refuse(names.kind, name, plain, applyAgain)
 			}
 		}
+	}
+
+	if s.hasPlainNames(spec.Project) {
+		return s.checkNewNamesFree(spec)
 	}
 
 	old, exists := s.Service(spec.Name)

@@ -39,8 +39,10 @@ type PutService struct {
 	KeepProject bool `json:"keep_project,omitempty" level:"18"`
 	// OwnVolumes are the volumes of Spec that its file does not mean to share.
 	OwnVolumes []string `json:"own_volumes,omitempty" level:"18"`
-	// Share allows the State.SharedUses that involve an isolated project.
+	// Share allows the State.SharedUses that need it.
 	Share bool `json:"share,omitempty" level:"18"`
+	// IsolateNew is DefineNames.IsolateNew. It has no effect on a service that exists, whose callers may rely on it.
+	IsolateNew bool `json:"isolate_new,omitempty" level:"23"`
 	// IfAbsent leaves a service that exists as it is.
 	IfAbsent bool `json:"if_absent,omitempty" level:"18"`
 	// Manual is the Service.Manual of a new service, for a restore.
@@ -96,6 +98,12 @@ func (p PutService) apply(d *draft) (any, error) {
 	}
 	if err := d.checkNotRolledBack(p.Spec.Project, p.Deployment); err != nil {
 		return nil, err
+	}
+
+	if p.IsolateNew && old.Name == "" {
+		if err := d.addIsolatedProject(p.Spec.Project); err != nil {
+			return nil, err
+		}
 	}
 
 	var err error

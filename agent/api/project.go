@@ -14,6 +14,8 @@ import (
 type ProjectInfo struct {
 	Name     string `json:"name"`
 	Isolated bool   `json:"isolated"`
+	// PlainNames is set if the project is isolated, and has given no service or volume its prefix so far.
+	PlainNames bool `json:"plain_names,omitempty"`
 	fsm.ProjectSettings
 	Services []ProjectService `json:"services"`
 	Volumes  []ProjectVolume  `json:"volumes"`
@@ -88,6 +90,8 @@ type ProjectNames struct {
 	Volumes []string `json:"volumes,omitempty"`
 	// Originals are stored from fsm.SafeDefaultsLevel on.
 	Originals []fsm.OriginalName `json:"original_names,omitempty"`
+	// IsolateNew needs fsm.SafeDefaultsLevel. Without it, a new project is open.
+	IsolateNew bool `json:"isolate_new,omitempty"`
 }
 
 func projectPath(name string) string { return "/v1/projects/" + url.PathEscape(name) }
@@ -110,6 +114,15 @@ func (c *Client) SetProject(ctx context.Context, name string, change ProjectChan
 // DefineNames records the names that a project's file defines, and returns the project.
 func (c *Client) DefineNames(ctx context.Context, project string, names ProjectNames) (p ProjectInfo, err error) {
 	return p, c.call(ctx, http.MethodPost, projectPath(project)+"/names", names, &p)
+}
+
+// AdoptProject gives the isolated project from a new name. A dry run only returns why that would be refused.
+func (c *Client) AdoptProject(ctx context.Context, name, from string, dryRun bool) error {
+	method := http.MethodPost
+	if dryRun {
+		method = http.MethodGet
+	}
+	return c.call(ctx, method, projectPath(name)+"/adopt?from="+url.QueryEscape(from), nil, nil)
 }
 
 // RemoveProject removes a project that has no services or volumes.

@@ -16,6 +16,8 @@ type Owners struct {
 	Level int `json:"level"`
 	// Services has the project of each service that is not being deleted.
 	Services map[string]string `json:"services"`
+	// Removing has that of the others.
+	Removing map[string]string `json:"removing,omitempty"`
 	// Volumes has the projects that use each volume, or that used it last.
 	Volumes map[string][]string `json:"volumes"`
 	// Mounts has the volumes of each service.
@@ -26,6 +28,12 @@ type Owners struct {
 	Isolated map[string][]string `json:"isolated,omitempty"`
 	// KeptServices has the project of each name in an fsm.Project.KeptServices.
 	KeptServices map[string]string `json:"kept_services,omitempty"`
+	// PlainNames are the projects that have fsm.Project.PlainNames.
+	PlainNames []string `json:"plain_names,omitempty"`
+	// Imported are the volumes whose data were imported for no project, and that no service mounts yet.
+	Imported []string `json:"imported,omitempty"`
+	// IsolationGap says what the responding node cannot keep apart.
+	IsolationGap string `json:"isolation_gap,omitempty"`
 	// Previews has the parent of each project that is a preview.
 	Previews map[string]string `json:"previews,omitempty"`
 	// Restored has the volumes that were created from a backup and have not been mounted since, each with
@@ -47,7 +55,7 @@ func OwnersOf(v *fsm.State) Owners {
 	o := Owners{Level: v.AtLevel(), Services: map[string]string{}, Volumes: map[string][]string{}, Mounts: map[string][]string{},
 		Separated: map[string]appspec.Separated{}, DefaultsLevels: map[string]int{}, Isolated: map[string][]string{}, KeptServices: map[string]string{},
 		Restored: map[string]string{}, Root: v.RouteOwners()[appspec.NormalRoute("", "/")], Ports: v.PortOwners(), HTTPS: v.ServesHTTPS()}
-	o.Previews = map[string]string{}
+	o.Previews, o.Removing = map[string]string{}, map[string]string{}
 
 	addVolume := func(name, project string) {
 		if !slices.Contains(o.Volumes[name], project) {
@@ -58,6 +66,8 @@ func OwnersOf(v *fsm.State) Owners {
 	for _, sv := range v.Services {
 		if !sv.Removing {
 			o.Services[sv.Name], o.DefaultsLevels[sv.Name] = sv.Spec.Project, sv.Spec.DefaultsLevel
+		} else {
+			o.Removing[sv.Name] = sv.Spec.Project
 		}
 		for _, volume := range sv.Spec.Volumes {
 			addVolume(volume.Name, sv.Spec.Project)
@@ -71,6 +81,9 @@ func OwnersOf(v *fsm.State) Owners {
 		if !ownedByMounts {
 			addVolume(r.Name(), r.Project)
 		}
+		if ownedByMounts && len(o.Volumes[r.Name()]) == 0 && !r.Unclaimed {
+			o.Imported = append(o.Imported, r.Name())
+		}
 		if r.Unclaimed {
 			o.Restored[r.Name()] = cmp.Or(o.Restored[r.Name()], r.Project)
 		}
@@ -83,6 +96,9 @@ func OwnersOf(v *fsm.State) Owners {
 	for _, p := range v.Projects {
 		if p.Isolated {
 			o.Isolated[p.Name] = append([]string{}, p.KeptVolumes...)
+		}
+		if p.PlainNames {
+			o.PlainNames = append(o.PlainNames, p.Name)
 		}
 		if p.IsPreview() {
 			o.Previews[p.Name] = p.Preview.Parent

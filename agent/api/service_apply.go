@@ -57,8 +57,10 @@ type ApplyOptions struct {
 	// ImageKey is a built image of the cluster, to run in place of what the spec's image name means now. An apply
 	// gives it that name.
 	ImageKey string
-	// Share allows the use of another project's host or volume if either project is isolated.
+	// Share allows writing to another project's host path, and using its host or volume if either is isolated.
 	Share bool
+	// OpenProject makes the spec's project an open one if it is new.
+	OpenProject bool
 	// OwnVolumes lists, separated by commas, the volumes that must not belong to another project.
 	OwnVolumes string
 	// After are the migrations that an update waits for.
@@ -73,7 +75,7 @@ func (o ApplyOptions) query() url.Values {
 
 	for name, on := range map[string]bool{"stopped": o.Stopped, "restart": o.Restart, "shadowed": o.Shadowed, "start_pending": o.StartPending,
 		"routes_freed": o.RoutesFreed, "keep_project": o.KeepProject, "keep_image": o.KeepImage, "share": o.Share,
-		"no_build": o.NoBuild} {
+		"no_build": o.NoBuild, "open_project": o.OpenProject} {
 		if on {
 			v.Set(name, "1")
 		}

@@ -16,6 +16,20 @@ type Mount struct {
 	Writable bool   `json:"writable,omitempty" yaml:"writable,omitempty"`
 }
 
+// SharesWrites reports whether both mounts can write to one file: their paths are equal, or one is below the other.
+func (m Mount) SharesWrites(other Mount) bool {
+	return m.Writable && other.Writable && (isAtOrBelow(m.Source, other.Source) || isAtOrBelow(other.Source, m.Source))
+}
+
+// WritesBelow reports whether the service can write to everything at and below a host path.
+func (s Spec) WritesBelow(hostPath string) bool {
+	return slices.ContainsFunc(s.Mounts, func(m Mount) bool { return m.Writable && isAtOrBelow(hostPath, m.Source) })
+}
+
+func isAtOrBelow(name, dir string) bool {
+	return strings.HasPrefix(path.Clean(name)+"/", strings.TrimSuffix(path.Clean(dir), "/")+"/")
+}
+
 const maxMounts = 32
 
 // checkMounts validates the mounts and bundles of a spec.

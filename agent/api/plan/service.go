@@ -37,7 +37,7 @@ type Plan struct {
 	Volumes []PlanVolume `json:"volumes,omitempty"`
 	// BackupLosses say which backups end or are deleted, also of volumes that the spec no longer has.
 	BackupLosses []string `json:"backup_losses,omitempty"`
-	// SharedUses are the hosts and volumes of other projects that the service begins to use.
+	// SharedUses are the hosts, volumes and host paths of other projects that the service begins to use.
 	SharedUses []fsm.SharedUse `json:"shared_uses,omitempty"`
 	// ImageVolumes are the image's VOLUMEs that the spec does not store, and in which the service
 	// has no data yet. It is nil if the image's VOLUMEs are unknown.

@@ -194,8 +194,15 @@ func (a Access) checkPut(c fsm.PutService) error {
 	if old, ok := a.View.Service(c.Spec.Name); ok && !old.Removing && c.Restart != "" && reflect.DeepEqual(old.Spec, c.Spec) {
 		return nil // a restart keeps whatever an unscoped user has applied
 	}
-	if err := a.CheckSpec(c.Spec); err != nil || a.full.CheckConflicts(c) == nil {
+	if err := a.CheckSpec(c.Spec); err != nil {
 		return err
+	}
+
+	if a.full.CheckConflicts(c) == nil {
+		if p, _ := a.full.Project(c.Spec.Project); p.PlainNames { // only the view requires the prefix
+			return a.View.CheckConflicts(c)
+		}
+		return nil
 	}
 	return cmp.Or(a.View.CheckConflicts(c), a.errTaken(c.Spec)) // the state machine's error might name another project
 }

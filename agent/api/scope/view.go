@@ -32,6 +32,7 @@ func New(v *fsm.State, projects fsm.UserScope) Access {
 	view := a.View
 	for _, p := range v.Projects {
 		if a.covers(p.Name) {
+			p.PlainNames = false // the user cannot see which names are free, and must not take those of others
 			view.Projects, view.Histories = append(view.Projects, p), append(view.Histories, v.History(p.Name))
 		} else if projects.HasPreviewsOf(p.Name) { // its previews need these settings
 			view.Projects = append(view.Projects, fsm.Project{Name: p.Name, Isolated: p.Isolated, Settings: fsm.ProjectSettings{Previews: p.Settings.Previews}})

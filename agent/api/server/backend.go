@@ -52,6 +52,7 @@ type Backend struct {
 	Notifier   Notifier
 	Calls      CallReporter
 	Closer     NetworkCloser
+	Isolation  IsolationReporter
 	DNS        DNSProvider
 	LogSearch  LogSearcher
 	Audit      Auditor

@@ -57,7 +57,7 @@ func projectEnvHolder(v *fsm.State, project, name, nameInFile string) envHolder 
 	case exists:
 	case separated != "":
 		kept.Service = separated
-	case p.Isolated && !slices.Contains(p.KeptServices, name):
+	case p.Isolated && !p.PlainNames && !slices.Contains(p.KeptServices, name):
 		kept.Service = fsm.SeparatedName(project, nameInFile, 0)
 	}
 	return envHolder{kept: kept}

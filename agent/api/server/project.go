@@ -53,6 +53,7 @@ func projectInfo(v *fsm.State, name string) api.ProjectInfo {
 	info := api.ProjectInfo{Name: name, Isolated: p.Isolated, PreviewOf: p.Preview.Parent, ProjectSettings: withoutHashes(p.Settings), OutsideNames: p.OutsideNames,
 		Rehearsal: p.Preview.Rehearsal, OpenedBackup: p.Preview.OpenedBackup, OriginalNames: p.OriginalNames,
 		Services: []api.ProjectService{}, Volumes: []api.ProjectVolume{}}
+	info.PlainNames = p.PlainNames && v.SeparatedNames(name).IsZero()
 	for _, sv := range v.ProjectServices(name) {
 		rows := v.Rows(sv.Name)
 		s := api.ProjectService{Name: sv.Name, NameInFile: sv.Spec.NameInFile(), Aliases: sv.Spec.Aliases, SharedWith: sv.Spec.SharedWith,
@@ -167,7 +168,7 @@ func (s *Server) defineNames(w http.ResponseWriter, r *http.Request, body api.Pr
 	}
 
 	c := fsm.DefineNames{Project: name, Names: body.Names, Complete: body.Complete, Deletable: body.Deletable,
-		Volumes: body.Volumes, Originals: body.Originals, By: s.callerName(r)}
+		Volumes: body.Volumes, Originals: body.Originals, IsolateNew: body.IsolateNew, By: s.callerName(r)}
 	if err == nil && !hasNames(s.view(), c) {
 		err = s.commitCommand(r.Context(), idempotent, c)
 	}
@@ -284,5 +285,9 @@ func (s *Server) owners(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	writeJSON(w, http.StatusOK, api.OwnersOf(s.view()))
+	owners := api.OwnersOf(s.view())
+	if s.backend.Isolation != nil {
+		owners.IsolationGap = s.backend.Isolation.IsolationGap()
+	}
+	writeJSON(w, http.StatusOK, owners)
 }

@@ -18,6 +18,26 @@ var projectIsolationRoutes = []route{
 		deploy, denied, read("project isolate")},
 	{"POST /v1/projects/{name}/isolate", atProjectLevel((*Server).isolateProject),
 		deploy, denied, action("project isolate")},
+	{"GET /v1/projects/{name}/adopt", atProjectLevel((*Server).adoptProject), deploy, denied, read("apply --adopt")},
+	{"POST /v1/projects/{name}/adopt", atProjectLevel((*Server).adoptProject), deploy, denied, action("apply --adopt")},
+}
+
+// IsolationReporter knows how well this node keeps projects apart.
+type IsolationReporter interface {
+	// IsolationGap says what stays open between isolated projects, or returns "".
+	IsolationGap() string
+}
+
+// adoptProject gives an isolated project the name in the path. With GET, it only checks that it could.
+func (s *Server) adoptProject(w http.ResponseWriter, r *http.Request) {
+	c := fsm.AdoptProject{Name: r.PathValue("name"), From: r.URL.Query().Get("from"), By: s.callerName(r)}
+	if r.Method == http.MethodPost {
+		reply(w, struct{}{}, s.commitCommand(r.Context(), idempotent, c))
+		return
+	}
+
+	_, err := plan.Try(s.view(), c)
+	reply(w, struct{}{}, cmp.Or(s.backend.Upgrader.CheckSupported(r.Context(), c), err))
 }
 
 func (s *Server) planIsolation(w http.ResponseWriter, r *http.Request) {

@@ -82,7 +82,8 @@ var requiredRoles = map[fsm.Kind]fsm.Role{
 	fsm.KindSetPublicAPI: fsm.RoleAdmin,
 	fsm.KindSetWireGuard: fsm.RoleAdmin, fsm.KindSetDNSLogin: fsm.RoleAdmin, fsm.KindSetDNSAddresses: fsm.RoleAdmin,
 	fsm.KindPutProject: fsm.RoleDeploy, fsm.KindRemoveProject: fsm.RoleDeploy, fsm.KindDefineNames: fsm.RoleDeploy,
-	fsm.KindPutPreview: fsm.RoleDeploy, fsm.KindRemovePreview: fsm.RoleDeploy,
+	fsm.KindAdoptProject: fsm.RoleDeploy,
+	fsm.KindPutPreview:   fsm.RoleDeploy, fsm.KindRemovePreview: fsm.RoleDeploy,
 	fsm.KindDropKeptEnv: fsm.RoleAdmin, fsm.KindRestoreKeptEnv: fsm.RoleAdmin,
 	fsm.KindRestoreOpenedBackup: fsm.RoleAdmin,
 }

@@ -155,7 +155,20 @@ func (s *Server) putCommand(r *http.Request, spec appspec.Spec, image fsm.Image,
 		}
 	}
 
+	c.IsolateNew = isolatesNewProject(s.view(), r, spec)
 	return c
+}
+
+// isolatesNewProject reports whether a request creates an isolated project. An orchctl of 1.0.0 has planned an open
+// one, and a restore brings the record of each isolated project.
+func isolatesNewProject(v *fsm.State, r *http.Request, spec appspec.Spec) bool {
+	if _, exists := v.Project(spec.Project); exists || spec.Project == "" || v.AtLevel() < fsm.SafeDefaultsLevel {
+		return false
+	}
+
+	query := r.URL.Query()
+	isOldClient := looksLikeOrchctl(r) && !spec.Source.Marks.SafeDefaults
+	return !isOldClient && query.Get("open_project") != "1" && query.Get("shadowed") != "1"
 }
 
 // maxMigrations limits the migrations that one update waits for.

@@ -36,10 +36,6 @@ func (a *applier) apply(c change) error {
 
 // makeChanges uploads the local files and data, and then carries out the plans. It stops at the first failure.
 func (a *applier) makeChanges(c change) error {
-	if err := a.isolateProjects(c.specs); err != nil {
-		return err
-	}
-
 	// While services move into a project, their names must still lead to the former one.
 	adopts := len(a.projects.adoptedFrom) > 0
 	if !adopts {
@@ -76,20 +72,6 @@ func (a *applier) leaderMayRollBack(err error) bool {
 		return false
 	}
 	return a.ctx.Err() != nil || errors.Is(err, fsm.ErrStale)
-}
-
-// isolateProjects creates the projects that are to be isolated, and has the cluster check the specs again.
-// So far, it has checked them as those of an open project.
-func (a *applier) isolateProjects(specs []appspec.Spec) error {
-	if len(a.projects.toIsolate) == 0 {
-		return nil
-	}
-	if err := a.createProjects(); err != nil {
-		return err
-	}
-
-	_, err := a.planSpecs(specs)
-	return err
 }
 
 // applyPlans carries out the plans until one fails.

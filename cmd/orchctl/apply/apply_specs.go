@@ -21,7 +21,7 @@ type Options struct {
 }
 
 // Specs applies specs that a command has made, with all the steps of 'orchctl apply' but without a prompt.
-// Their names are the cluster's, whatever the project of the session. It leaves c open.
+// Their names are the cluster's, whatever the project of the session, and a new project is open. It leaves c open.
 func Specs(ctx context.Context, session cli.Session, c *api.Client, specs []appspec.Spec, o Options) error {
 	var input compose.Input
 	for _, spec := range specs { // as files, they get the same defaults and checks as a user's
@@ -43,6 +43,7 @@ func Specs(ctx context.Context, session cli.Session, c *api.Client, specs []apps
 		lockTimeout:       defaultLockTimeout,
 		checkpointTimeout: defaultCheckpointTimeout,
 	}}
+	a.projects.staysOpen = projectsOf(specs)
 	if err := a.readProjects(); err != nil {
 		return err
 	}

@@ -14,7 +14,6 @@ import (
 	"slices"
 	"strings"
 
-	"orch/agent/api"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm/appspec"
 )
@@ -56,39 +55,19 @@ func (a *applier) warnOfDockerResolver(file specFile, specs []appspec.Spec) {
 
 		a.warnOfData("service %s has %s in %s. That is Docker's resolver, which exists only in an isolated project, "+
 			"so lookups through it will fail. To get it, %s",
-			spec.Name, dockerResolver, strings.Join(places, ", "), a.isolationAdvice(spec.Project, specs))
+			spec.Name, dockerResolver, strings.Join(places, ", "), a.isolationAdvice(spec.Project))
 	}
 }
 
 // isolationAdvice says how to isolate a project. 'project isolate' needs one that exists.
-func (a *applier) isolationAdvice(project string, specs []appspec.Spec) string {
+func (a *applier) isolationAdvice(project string) string {
 	if project == "" {
 		return "add 'project: NAME' to the spec, apply it, and run 'orchctl project isolate NAME'"
 	}
-	if slices.ContainsFunc(a.projects.list, func(p api.ProjectInfo) bool { return p.Name == project }) {
-		return fmt.Sprintf("run 'orchctl project isolate %s'", project)
+	if a.projects.isNew(project) {
+		return fmt.Sprintf("run 'orchctl project isolate %s' after this apply", project)
 	}
-
-	ctx, cancel := a.requestContext()
-	defer cancel()
-
-	// A project that is created as isolated would get new services and volumes instead of the existing ones.
-	afterApply := fmt.Sprintf("run 'orchctl project isolate %s' after this apply", project)
-	owners, err := a.client.Owners(ctx)
-	if err != nil || slices.ContainsFunc(specs, func(s appspec.Spec) bool { return usesExisting(s, owners) }) {
-		return afterApply
-	}
-
-	return fmt.Sprintf("run 'orchctl project create %s' before the first apply, or %s", project, afterApply)
-}
-
-// usesExisting reports whether the cluster already has a service or one of its volumes.
-func usesExisting(spec appspec.Spec, owners api.Owners) bool {
-	_, exists := owners.Services[spec.Name]
-	return exists || slices.ContainsFunc(spec.Volumes, func(v appspec.Volume) bool {
-		_, exists := owners.Volumes[v.Name]
-		return exists
-	})
+	return fmt.Sprintf("run 'orchctl project isolate %s'", project)
 }
 
 // resolverInSettings names the variables and commands that have the address. It never returns their values.

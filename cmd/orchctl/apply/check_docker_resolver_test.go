@@ -26,7 +26,7 @@ func writeResolverProject(t *testing.T, keys string) {
 }
 
 func TestPlanNamesWhereDockersResolverIsUsed(t *testing.T) {
-	clitest.NewVolumeCluster(t)
+	serveOpenShop(t)
 	for keys, place := range map[string]string{
 		`volumes: ["./nginx.conf:/etc/nginx/nginx.conf:ro"]`:                      "/etc/nginx/nginx.conf:2",
 		`volumes: ["./large.conf:/etc/large.conf:ro"]`:                            "/etc/large.conf:10002",
@@ -48,6 +48,10 @@ func TestPlanNamesWhereDockersResolverIsUsed(t *testing.T) {
 	}
 }
 
+func serveOpenShop(t *testing.T) {
+	clitest.OpenProjects(t, clitest.NewVolumeCluster(t).FakeLeader, "shop")
+}
+
 func wantNoResolverWarning(t *testing.T) {
 	t.Helper()
 	if out := clitest.MustRun(t, "apply", "--dry-run"); strings.Contains(out, "Docker's resolver") {
@@ -56,23 +60,19 @@ func wantNoResolverWarning(t *testing.T) {
 }
 
 func TestSimilarAddressesAndCommentsAreNotDockersResolver(t *testing.T) {
-	clitest.NewVolumeCluster(t)
+	serveOpenShop(t)
 	writeResolverProject(t, `volumes: ["./other.conf:/etc/a.conf:ro"], command: [127.0.0.111, 127.0.0.11.example]`)
 	wantNoResolverWarning(t)
 }
 
-func TestAdviceOnDockersResolverBeforeTheFirstApply(t *testing.T) {
+func TestNewProjectHasDockersResolver(t *testing.T) {
 	clitest.NewVolumeCluster(t)
 	writeResolverProject(t, `environment: {R: 127.0.0.11}`)
-	clitest.WantOutput(t, "apply --dry-run", "run 'orchctl project create shop' before the first apply")
-	clitest.WantRejected(t, "project isolate shop", "'orchctl project create shop'")
-
-	clitest.MustRun(t, "project", "create", "shop")
 	wantNoResolverWarning(t)
 }
 
 func TestAdviceOnDockersResolverAfterTheFirstApply(t *testing.T) {
-	clitest.NewVolumeCluster(t)
+	serveOpenShop(t)
 	writeResolverProject(t, `environment: {R: 127.0.0.11}`)
 	clitest.MustRun(t, "apply")
 	clitest.WantOutput(t, "apply", "nothing changes", "To get it, run 'orchctl project isolate shop'")

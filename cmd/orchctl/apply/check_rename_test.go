@@ -118,7 +118,7 @@ func TestRenameIsRefusedUntilTheOldServiceGoes(t *testing.T) {
 
 // --prune removes neither a service with an inactive profile, nor one of another project.
 func TestPruneDoesNotExcuseAServiceThatItKeeps(t *testing.T) {
-	clitest.NewVolumeCluster(t)
+	serveOpenShop(t)
 	writeServices(t, oldDB)
 	clitest.MustRun(t, "apply")
 	writeServices(t, strings.Replace(oldDB, "{", "{profiles: [old], ", 1), renamedDB)

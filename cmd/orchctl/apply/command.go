@@ -141,12 +141,12 @@ func Command(session *cli.Session) *cobra.Command {
 	f.BoolVar(&o.clash.separate, "separate", false,
 		"Rename a service or volume to PROJECT-NAME if another project uses its name")
 	f.BoolVar(&o.clash.adopt, "adopt", false,
-		"Take over another project's services and volumes that have the names in this file")
+		"Take over the project that has this file's services and volumes, as after renaming its directory")
 
 	cmd.MarkFlagsMutuallyExclusive("separate", "adopt")
 	f.StringToStringVar(&o.useVolumes, "use-volume", nil, "After a restore of backups that name no project, choose the volume for a name in the file, as `NAME=VOLUME`")
 	f.BoolVar(&o.share, "share", false,
-		"Allow a second writer on a volume, and another project's host or volume even if either project is isolated")
+		"Allow a second writer on a volume, and the use of another project's host, volume or host path")
 	f.BoolVar(&o.importData, "import-data", false, "Copy the data in a Compose file's mounted directories into their new volumes")
 	f.BoolVar(&o.startEmpty, "start-empty", false,
 		"Start new volumes empty even if their directories or Docker volumes have data")

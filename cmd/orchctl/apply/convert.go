@@ -35,6 +35,10 @@ type specFile struct {
 	// volumeChoices has the user's choice among restored volumes, by the name in the file.
 	volumeChoices map[string]string
 
+	// share is --share, and newProjects are the isolated projects that the apply creates.
+	share       bool
+	newProjects []string
+
 	// projectGiven is set if the project of native specs comes from the command line.
 	projectGiven bool
 
@@ -71,7 +75,7 @@ func (a *applier) convert(in compose.Input) (file specFile, specs []appspec.Spec
 	if err = a.checkProjectOrigin(file); err != nil {
 		return file, nil, err
 	}
-	if err = a.offerIsolation(file); err != nil {
+	if err = a.chooseProjectKinds(file); err != nil {
 		return file, nil, err
 	}
 
@@ -83,6 +87,9 @@ func (a *applier) convert(in compose.Input) (file specFile, specs []appspec.Spec
 
 	adoptedByFlag := a.clash.adopt
 	specs, err = a.nameSpecs(file, promptIfPossible)
+	if errors.Is(err, errProjectAdopted) {
+		return a.convert(in)
+	}
 	if err == nil && a.clash.adopt && !adoptedByFlag && specs[0].Source.Compose {
 		convertAgain() // the services that were adopted at the prompt are running, which changes their conversion
 	}
@@ -119,15 +126,28 @@ func (a *applier) parseForCluster(in compose.Input) (specFile, error) {
 		if clusterErr = a.connect(); clusterErr == nil && len(services) > 0 {
 			ctx, cancel := a.requestContext()
 			defer cancel()
+			a.projects.useFormerNames(services)
 			cluster, clusterErr = readComposeCluster(ctx, a.client, services, a.clash.adopt)
 			cluster.OnlyForRun = a.projects.onlyForRun(cluster.Running)
+			cluster.OpenProjects = a.openAmong(projectsOf(services), cluster.Level)
 		}
 		return cluster
 	})
+	a.projects.useFormerNames(parsed.specs)
 	if err = cmp.Or(err, checkProjectLength(parsed), clusterErr); err == nil {
 		err = a.target().adapt(&parsed)
 	}
 	return parsed, err
+}
+
+// openAmong returns which of a Compose file's projects are open, or will be once it is applied.
+func (a *applier) openAmong(projects []string, level int) []string {
+	return slices.DeleteFunc(projects, func(project string) bool {
+		if !a.projects.isNew(project) {
+			return a.projects.find(project).Isolated
+		}
+		return level >= fsm.SafeDefaultsLevel && !slices.Contains(a.projects.staysOpen, project)
+	})
 }
 
 // readComposeCluster returns the cluster's level, and the specs that applying the given services

@@ -40,6 +40,8 @@ type namedSpecs struct {
 	undecided []restoredChoice
 	// own has the volumes, by their names in the cluster, that their projects do not mean to share.
 	own []string
+	// adoptions are those that --adopt means for the isolated projects.
+	adoptions []adoption
 	// err has the names that an isolated project cannot get, and adoptErr why adopting is refused.
 	err, adoptErr error
 }
@@ -53,6 +55,8 @@ type nameResolver struct {
 	services map[string]map[string]string // separated services, by project
 	volumes  map[string]string            // the own volumes seen so far; see renameVolumes
 	inFile   map[string]bool              // names that are not available for separating
+	// keepsNames has the isolated projects whose new services and volumes get no prefix.
+	keepsNames map[string]bool
 }
 
 // resolveNames finds the name clashes of a file and resolves them all by adopting or by separating.
@@ -67,6 +71,11 @@ func resolveNames(file specFile, owners api.Owners, adopt bool) namedSpecs {
 		for _, v := range spec.Volumes {
 			r.inFile[kindVolume+v.Name] = true
 		}
+	}
+
+	r.keepsNames = map[string]bool{}
+	for _, project := range projectsOf(file.specs) {
+		r.keepsNames[project] = r.mayKeepNames(project) && r.allNamesFree(project)
 	}
 
 	for _, spec := range file.specs {
@@ -232,8 +241,7 @@ func hasValue(names map[string]string, name string) bool {
 	return slices.Contains(slices.Collect(maps.Values(names)), name)
 }
 
-// In an isolated project, a name depends only on the project and the file, and on what the project
-// had when it was isolated.
+// In an isolated project, what has a name keeps it. See name_plain.go for when a new name gets no prefix.
 
 func (r *nameResolver) isIsolated(project string) bool {
 	_, isolated := r.owners.Isolated[project]
@@ -249,6 +257,8 @@ func (r *nameResolver) isolatedServiceName(spec appspec.Spec) string {
 	case separated[spec.Name] != "":
 		return separated[spec.Name]
 	case cmp.Or(r.owners.Services[spec.Name], r.owners.KeptServices[spec.Name]) == spec.Project && !hasValue(separated, spec.Name):
+		return spec.Name
+	case r.keepsNames[spec.Project]:
 		return spec.Name
 	}
 	name := fsm.SeparatedName(spec.Project, spec.Name, 0)
@@ -268,7 +278,20 @@ func (r *nameResolver) isolatedVolumeName(nameInFile, project string) string {
 	case slices.Contains(r.ownersOf(kindVolume, nameInFile), project) && !hasValue(separated, nameInFile):
 		return nameInFile
 	}
+
 	name := fsm.SeparatedName(project, nameInFile, 0)
+	if r.mayKeepNames(project) {
+		isImported := slices.Contains(r.owners.Imported, nameInFile) && len(r.ownersOf(kindVolume, nameInFile)) == 0
+		if isImported {
+			return nameInFile // the prefix would leave the data behind
+		}
+		if r.keepsNames[project] {
+			r.checkRenamedDirectory(nameInFile, nameInFile, project)
+			return nameInFile
+		}
+		r.checkRenamedDirectory(nameInFile, name, project)
+	}
+
 	owners := r.ownersOf(kindVolume, name)
 	// A volume that was restored from a backup has the project, but no name in the file yet.
 	restored := slices.Equal(owners, []string{project}) && !slices.Contains(kept, name) && !hasValue(separated, name)
@@ -281,6 +304,9 @@ func (r *nameResolver) isolatedVolumeName(nameInFile, project string) string {
 // keepsVolumeName reports whether a spec of an isolated project means a volume by its name in the
 // cluster.
 func (r *nameResolver) keepsVolumeName(spec appspec.Spec, volume string) bool {
+	if r.meansSharedVolume(spec, volume) {
+		return true
+	}
 	if spec.Source.Compose {
 		return slices.Contains(r.file.externalVolumes, volume)
 	}
@@ -310,16 +336,16 @@ func (r *nameResolver) previewAmong(owners []string) fsm.Preview {
 	return fsm.Preview{Parent: parent, Name: strings.TrimPrefix(owners[0], fsm.PreviewProject(parent, ""))}
 }
 
-// checkAdoptable returns an error if adopting would move something from or into an isolated project.
-func (r *nameResolver) checkAdoptable() error {
-	var err error
-	for _, spec := range r.specs {
-		if r.isIsolated(spec.Project) {
-			return fmt.Errorf("project %s is isolated, so it cannot adopt services or volumes: apply without --adopt", spec.Project)
+// checkAdoptable returns an error if adopting would move something between an open and an isolated project.
+func (r *nameResolver) checkAdoptable() (err error) {
+	for _, project := range projectsOf(r.specs) {
+		if r.isIsolated(project) {
+			err = cmp.Or(err, r.planAdoption(project))
 		}
 	}
+
 	for _, c := range r.clashes {
-		if i := slices.IndexFunc(c.owners, r.isIsolated); i >= 0 {
+		if i := slices.IndexFunc(c.owners, r.isIsolated); i >= 0 && !r.isIsolated(c.project) {
 			err = cmp.Or(err, fmt.Errorf("%s %s cannot be adopted, because project %s is isolated: use --separate, or apply the file with '-p %[3]s'",
 				c.kind, c.nameInCluster, c.owners[i]))
 		}

@@ -28,6 +28,7 @@ func (a *applier) nameSpecs(file specFile, mode promptMode) ([]appspec.Spec, err
 	}
 
 	file.volumeChoices = a.useVolumes
+	file.share, file.newProjects = a.share, a.projects.toIsolate
 	named := resolveNames(file, owners, a.clash.adopt)
 	if named.err == nil && len(named.undecided) > 0 {
 		if err := a.chooseRestored(named.undecided, mode); err != nil {
@@ -53,6 +54,11 @@ func (a *applier) nameSpecs(file specFile, mode promptMode) ([]appspec.Spec, err
 
 	if a.clash.adopt && named.adoptErr != nil {
 		return nil, named.adoptErr
+	}
+	if a.clash.adopt {
+		if err := a.adoptProjects(named.adoptions); err != nil {
+			return nil, err
+		}
 	}
 
 	if a.clash.separate {
@@ -105,10 +111,7 @@ func (n namedSpecs) formerOwners(owners api.Owners, adopt bool) (projects []stri
 func (a *applier) options(specs []appspec.Spec, i int) api.ApplyOptions {
 	var own []string
 	for _, v := range specs[i].Volumes {
-		sharedInFile := slices.ContainsFunc(specs, func(other appspec.Spec) bool {
-			_, mounts := other.Volume(v.Name)
-			return mounts && other.Project != specs[i].Project
-		})
+		sharedInFile := mountsInOtherProject(specs, specs[i].Project, v.Name)
 		if slices.Contains(a.ownVolumes, v.Name) && !sharedInFile {
 			own = append(own, v.Name)
 		}
@@ -117,7 +120,7 @@ func (a *applier) options(specs []appspec.Spec, i int) api.ApplyOptions {
 	scoped := a.projects.userIsScoped()
 	return api.ApplyOptions{Restart: a.restarts(specs[i].Name), Why: a.why, KeepProject: !a.clash.adopt,
 		OwnVolumes: strings.Join(own, ","), Share: a.share && !scoped, NoBuild: a.noBuild,
-		ImageKey: a.promotion.keys[specs[i].Image]}
+		ImageKey: a.promotion.keys[specs[i].Image], OpenProject: !a.isIsolated(specs[i].Project)}
 }
 
 func (a *applier) promptForClashChoice(question string) (clashChoice, error) {
@@ -161,6 +164,11 @@ func describeClashes(named namedSpecs, owners api.Owners) string {
 			separate[len(separate)-1] += " with its restored data"
 		}
 
+		for _, project := range c.owners {
+			if _, isolated := owners.Isolated[project]; isolated && c.preview.Parent == "" {
+				separatedBefore[project] = true
+			}
+		}
 		for project, names := range owners.Separated {
 			if namesOfKind(names, c.kind)[c.nameInFile] != "" && project != c.project {
 				separatedBefore[project] = true
@@ -177,6 +185,9 @@ func describeClashes(named namedSpecs, owners api.Owners) string {
 
 	if named.adoptErr != nil {
 		fmt.Fprintf(&text, "--adopt (the same application under a new name): %v\n", named.adoptErr)
+	} else if len(named.adoptions) > 0 && named.adoptions[0].isolatedFormer != "" {
+		fmt.Fprintf(&text, "--adopt (the same application under a new name): renames project %s to %s, and updates it\n",
+			named.adoptions[0].isolatedFormer, named.adoptions[0].project)
 	} else {
 		text.WriteString("--adopt (the same application under a new name): replaces those services and uses the data in those volumes\n")
 	}
@@ -205,7 +216,7 @@ func checkSeparable(named namedSpecs, owners api.Owners) error {
 		for _, spec := range named.specs {
 			for _, v := range spec.Volumes {
 				if c.kind == kindService && spec.Name == c.separatedName && !spec.Source.Compose && slices.Contains(owners.Mounts[c.nameInCluster], v.Name) {
-					return fmt.Errorf("services %s and %s would both write to volume %s: give the volume another name in this file, or isolate the project with 'orchctl project create %s'",
+					return fmt.Errorf("services %s and %s would both write to volume %s: give the volume another name in this file, or isolate the project with 'orchctl project isolate %s'",
 						c.nameInCluster, c.separatedName, v.Name, c.project)
 				}
 			}
@@ -224,7 +235,11 @@ func describeNames(file specFile, named namedSpecs, owners api.Owners, adopt boo
 	}
 
 	addName := func(kind, project, nameInFile, name string) {
-		if _, isolated := owners.Isolated[project]; isolated && name == project+"-"+nameInFile {
+		_, isolated := owners.Isolated[project]
+		hasPlainName := slices.ContainsFunc(named.specs, func(s appspec.Spec) bool {
+			return s.Project == project && s.Name == s.NameInFile() && slices.Contains(owners.PlainNames, project)
+		})
+		if isolated && !hasPlainName && name == project+"-"+nameInFile {
 			add("the services and volumes of project %s are called %[1]s-NAME in the cluster", project)
 			return
 		}

@@ -12,8 +12,17 @@ import (
 	"orch/fsm/appspec"
 )
 
-func TestClashNeedsAChoice(t *testing.T) {
+// serveOpenProjects is clitest.WithBlog with further open projects, which are empty.
+// project_new_test.go has the cases of new projects.
+func serveOpenProjects(t *testing.T) *clitest.FakeLeader {
+	t.Helper()
 	l := clitest.WithBlog(t, fsm.NewestLevel)
+	clitest.OpenProjects(t, l, "shop", "store", "wiki")
+	return l
+}
+
+func TestClashNeedsAChoice(t *testing.T) {
+	l := serveOpenProjects(t)
 	for _, flags := range []string{"", "--yes", "--dry-run"} {
 		clitest.WantRejectedWithoutChange(t, l, "apply -f shop.yaml "+flags, "service db belongs to project blog")
 		clitest.WantRejectedWithoutChange(t, l, "apply -f wiki.yaml "+flags, "volume db-data belongs to project blog")
@@ -32,7 +41,7 @@ func TestClashNeedsAChoice(t *testing.T) {
 }
 
 func TestSeparatedNamesStay(t *testing.T) {
-	l := clitest.WithBlog(t, fsm.NewestLevel)
+	l := serveOpenProjects(t)
 	clitest.MustRun(t, "apply", "-f", "shop.yaml", "--separate")
 	clitest.WantServices(t, l, clitest.BlogAndShop)
 	web, _ := l.View().Service("shop-web")
@@ -60,7 +69,7 @@ func TestSeparatedNamesStay(t *testing.T) {
 }
 
 func TestAdoptKeepsNames(t *testing.T) {
-	l := clitest.WithBlog(t, fsm.NewestLevel)
+	l := serveOpenProjects(t)
 	clitest.WantRejectedWithoutChange(t, l, "apply -f shop.yaml --adopt", "--yes")
 	clitest.MustRun(t, "apply", "-f", "shop.yaml", "--adopt", "--yes")
 	clitest.WantServices(t, l, "shop/db:db-data shop/web")
@@ -73,9 +82,9 @@ func TestAdoptKeepsNames(t *testing.T) {
 }
 
 func TestClashAtAPrompt(t *testing.T) {
-	l := clitest.WithBlog(t, fsm.NewestLevel)
+	l := serveOpenProjects(t)
 	user := clitest.OpenPseudoTerminal(t)
-	if _, err := user.WriteString("n\ny\nn\n\nn\nseparate\n"); err != nil {
+	if _, err := user.WriteString("y\n\nseparate\n"); err != nil {
 		t.Fatal(err)
 	}
 	clitest.WantRejectedWithoutChange(t, l, "apply -f shop.yaml --yes", "--separate or --adopt")
@@ -92,7 +101,7 @@ func TestSharedVolumesAreNotRenamed(t *testing.T) {
 		"native spec": "name: wikidb\nproject: wiki\nimage: x\nprivate: true\nscale: {max: 1}\nvolumes: [{name: db-data, target: /data}]\n",
 	} {
 		t.Run(name, func(t *testing.T) {
-			l := clitest.WithBlog(t, fsm.NewestLevel)
+			l := serveOpenProjects(t)
 			clitest.WriteTestFile(t, "wiki.yaml", file)
 			clitest.MustRun(t, "apply", "-f", "wiki.yaml", "--separate")
 			clitest.WantServices(t, l, "blog/db:db-data blog/web wiki/wikidb:db-data")
@@ -101,7 +110,7 @@ func TestSharedVolumesAreNotRenamed(t *testing.T) {
 }
 
 func TestClashesInNativeSpecFiles(t *testing.T) {
-	l := clitest.WithBlog(t, fsm.NewestLevel)
+	l := serveOpenProjects(t)
 	const rest = "image: x\nprivate: true\n"
 	clitest.WriteTestFile(t, "own.yaml", "name: db\n"+rest)
 	clitest.WantRejectedWithoutChange(t, l, "apply -f own.yaml --yes", "service db belongs to project blog")
@@ -127,7 +136,7 @@ func TestSeparateRequiresFinishedUpgrade(t *testing.T) {
 }
 
 func TestRoutesAreNotSeparated(t *testing.T) {
-	l := clitest.WithBlog(t, fsm.NewestLevel)
+	l := serveOpenProjects(t)
 	public := strings.Replace(clitest.WebAndDB, "{image: web}", "{image: web, ports: ['80:80']}", 1)
 	clitest.WriteTestFile(t, "blog.yaml", "name: blog\n"+public)
 	clitest.WriteTestFile(t, "shop.yaml", "name: shop\n"+public)
@@ -136,7 +145,7 @@ func TestRoutesAreNotSeparated(t *testing.T) {
 }
 
 func TestPruneDeletesFirstAndOnlyWithinProject(t *testing.T) {
-	l := clitest.WithBlog(t, fsm.NewestLevel)
+	l := serveOpenProjects(t)
 	clitest.MustRun(t, "apply", "-f", "shop.yaml", "--separate")
 	clitest.WriteTestFile(t, "shop.yaml", "name: shop\n"+strings.Replace(clitest.WebAndDB, "  db:", "  pg:", 1))
 	out := clitest.MustRun(t, "apply", "-f", "shop.yaml", "--prune", "--yes")
@@ -169,7 +178,7 @@ func TestAnonymousVolumes(t *testing.T) {
 // The server rejects takeovers from another client, and from an orchctl that lost a race with
 // another project.
 func TestServerRejectsTakeovers(t *testing.T) {
-	l := clitest.WithBlog(t, fsm.NewestLevel)
+	l := serveOpenProjects(t)
 	clitest.MustRun(t, "apply", "-f", "shop.yaml", "--separate")
 	c := api.NewClient("run/node1/orchd.sock", nil)
 	defer c.Close()

@@ -236,6 +236,7 @@ func TestMergedVolumesKeepWorking(t *testing.T) {
 
 func TestNamesOfDifferentFilesStayApart(t *testing.T) {
 	l, enter := serveForDirectories(t, fsm.NewestLevel)
+	clitest.OpenProjects(t, l, "shop", "blog")
 	const file = "name: %s\nservices: {%s: {image: x, volumes: ['files:/%[2]s']}}\nvolumes: {files: {name: %s}}"
 	enter("app", fmt.Sprintf(file, "shop", "my_db", "app_data"))
 	clitest.MustRun(t, "apply")

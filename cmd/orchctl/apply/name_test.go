@@ -42,6 +42,7 @@ func TestIsolatedProjectNeedsNoSeparate(t *testing.T) {
 
 func TestIsolatingKeepsNamesAndData(t *testing.T) {
 	l := clitest.WithBlog(t, fsm.NewestLevel)
+	clitest.OpenProjects(t, l, "shop", "other")
 	clitest.MustRun(t, "apply", "-f", "shop.yaml", "--separate")
 	clitest.WriteTestFile(t, "queue.yaml", "project: blog\n"+strings.Replace(nativeDB, "name: db", "name: queue", 1))
 	clitest.MustRun(t, "apply", "-f", "queue.yaml")
@@ -77,7 +78,9 @@ func TestOneSpecAsTwoProjects(t *testing.T) {
 	// -p makes a copy, and does not move a service that has no project.
 	clitest.WriteTestFile(t, "site.yaml", "name: site\nimage: web\nprivate: true\n")
 	clitest.MustRun(t, "apply", "-f", "site.yaml", "-p", "")
-	clitest.WantRejectedWithoutChange(t, l, "apply -f site.yaml -p c --yes", "service site belongs to an application without a project")
+	clitest.WantOutput(t, "apply -f site.yaml -p c", "service c-site is new")
+	clitest.OpenProjects(t, l, "d")
+	clitest.WantRejectedWithoutChange(t, l, "apply -f site.yaml -p d --yes", "service site belongs to an application without a project")
 }
 
 func TestIsolatedProjectTakesNoName(t *testing.T) {
@@ -91,31 +94,28 @@ func TestIsolatedProjectTakesNoName(t *testing.T) {
 	clitest.WantRejectedWithoutChange(t, l, "apply -f shop.yaml --yes", "would be called shop-db-data, but")
 
 	clitest.Isolate(t, l, "blog")
+	clitest.OpenProjects(t, l, "wiki")
 	clitest.WantRejectedWithoutChange(t, l, "apply -f wiki.yaml --adopt --yes", "volume db-data cannot be adopted, because project blog is isolated")
 	clitest.MustRun(t, "apply", "-f", "wiki.yaml", "--separate")
 }
 
-func TestFirstApplyOffersIsolation(t *testing.T) {
-	l := clitest.WithBlog(t, fsm.NewestLevel)
+func TestNewProjectIsOpenUntilTheUpgradeIsFinished(t *testing.T) {
+	l := clitest.WithBlog(t, fsm.SafeDefaultsLevel-1)
 	clitest.WriteTestFile(t, "tools.yaml", "name: tools\nservices: {tool: {image: web}}\n")
-	clitest.WantOutput(t, "apply -f tools.yaml --dry-run", "project tools is new and open")
-	if _, exists := l.View().Project("tools"); exists {
-		t.Error("a dry run has created the project")
-	}
-	user := clitest.OpenPseudoTerminal(t)
-	if _, err := user.WriteString("what\n\n\nn\n"); err != nil {
-		t.Fatal(err)
-	}
-	clitest.WantRejectedWithoutChange(t, l, "apply -f shop.yaml", "nothing was done")
+	clitest.WantOutput(t, "apply -f tools.yaml", "project tools is new and open", "'orchctl upgrade --finish' first")
+
+	clitest.SetLevelTo(t, l, fsm.SafeDefaultsLevel)
+	clitest.MustRun(t, "apply", "-f", "tools.yaml")
+	clitest.MustRun(t, "apply", "-f", "shop.yaml", "--separate")
+	wantProjects(t, l, "blog* shop tools*")
+}
+
+func TestNewProjectSharesNoVolumeByAccident(t *testing.T) {
+	l := clitest.WithBlog(t, fsm.NewestLevel)
 	clitest.WriteTestFile(t, "sharing.yaml", "name: wiki\n"+strings.Replace(clitest.WikiDB, "{db_data: }", "{db_data: {external: true}}", 1))
 	clitest.WantRejectedWithoutChange(t, l, "apply -f sharing.yaml", "--share")
-	clitest.MustRun(t, "apply", "-f", "shop.yaml")
-	clitest.WantServices(t, l, clitest.BlogAndShop)
-	clitest.WantNoChange(t, l, "shop.yaml")
-	clitest.MustRun(t, "apply", "-f", "tools.yaml")
-	if v := l.View(); !v.IsIsolated("shop") || v.IsIsolated("tools") {
-		t.Errorf("projects = %+v, want shop isolated and tools open", v.Projects)
-	}
+	clitest.MustRun(t, "apply", "-f", "sharing.yaml", "--share")
+	clitest.WantServices(t, l, "blog/db:db-data blog/web wiki/wikidb:db-data")
 }
 
 func TestApplyDefinesTheNamesOfItsFile(t *testing.T) {
@@ -166,9 +166,10 @@ volumes: {data: {external: true, name: db-data}}
 		clitest.MustRun(t, "delete", name, "--yes")
 	}
 
+	clitest.OpenProjects(t, l, "b")
 	func(stdin *os.File) {
 		defer func() { os.Stdin = stdin }()
-		if _, err := clitest.OpenPseudoTerminal(t).WriteString("n\nn\n"); err != nil {
+		if _, err := clitest.OpenPseudoTerminal(t).WriteString("n\n"); err != nil {
 			t.Fatal(err)
 		}
 		clitest.WantRejectedWithoutChange(t, l, "apply -f other.yaml -p b", "nothing was done")

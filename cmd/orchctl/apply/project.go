@@ -1,10 +1,8 @@
 package apply
 
 import (
-	"bufio"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -26,8 +24,17 @@ type projectState struct {
 	recorded bool
 	// isolated comes from the owners, which unlike the list include a change through another node.
 	isolated []string
-	// toIsolate are the new projects that the user wants isolated, until createProjects has run.
+	// toIsolate are the new projects that will be isolated, until createProjects has run.
 	toIsolate []string
+	// staysOpen are the projects that are open if they are new.
+	staysOpen []string
+	// firstApplied are the isolated projects that get their first service beside those of others.
+	firstApplied []string
+	// isolationGap is api.Owners.IsolationGap.
+	isolationGap string
+	// adopted are the isolated projects that this apply has renamed. A dry run has their formerNames instead.
+	adopted     []string
+	formerNames map[string]string
 	// adoptedFrom are the projects whose services or volumes the file takes over.
 	adoptedFrom []string
 	// originals are the original names that defineNames records, by project.
@@ -74,6 +81,7 @@ func (a *applier) readOwners(ctx context.Context) (api.Owners, error) {
 			owners.Isolated = map[string][]string{}
 		}
 		owners.Isolated[project] = nil
+		owners.PlainNames = append(owners.PlainNames, project)
 	}
 	return owners, err
 }
@@ -96,73 +104,105 @@ func (a *applier) readOnlyProjectsOf(specs []appspec.Spec, more ...string) {
 	a.ctx = api.WithProjects(a.ctx, projects)
 }
 
-// offerIsolation asks whether to isolate each new project, if the cluster already has another.
-func (a *applier) offerIsolation(file specFile) error {
+// chooseProjectKinds decides which of a file's projects are created as isolated ones.
+func (a *applier) chooseProjectKinds(file specFile) error {
 	ctx, cancel := a.requestContext()
 	defer cancel()
 
 	owners, err := a.client.Owners(ctx)
-	a.projects.level = owners.Level
-	a.projects.recorded, a.projects.isolated = owners.Level >= fsm.ProjectLevel, slices.Collect(maps.Keys(owners.Isolated))
+	if err == nil {
+		err = a.readProjects() // the node has now caught up with a project that was created through another
+	}
 	if err != nil {
 		return err
 	}
 
-	seesOtherProjects := len(a.projects.list) > 0 && !a.projects.userIsScoped()
-	if !a.projects.recorded || a.clash.adopt || !seesOtherProjects {
-		return nil
-	}
+	p := &a.projects
+	p.level, p.isolationGap = owners.Level, owners.IsolationGap
+	p.recorded, p.isolated = owners.Level >= fsm.ProjectLevel, slices.Collect(maps.Keys(owners.Isolated))
+	p.toIsolate, p.firstApplied = nil, nil
 
 	for _, project := range projectsOf(file.specs) {
-		// Isolating it would copy the services that only get a project, without their data.
-		isRunning := slices.ContainsFunc(file.specs, func(s appspec.Spec) bool {
-			owner, exists := owners.Services[s.Name]
-			return s.Project == project && exists && owner == "" && file.mayAddProject(s)
-		})
+		if a.becomesIsolated(file, project, owners) {
+			p.toIsolate = append(p.toIsolate, project)
+		} else if p.isNew(project) && len(p.list) > 0 && p.recorded && a.createsProjects() {
+			a.noteOpenProject(project)
+		}
 
-		exists := slices.ContainsFunc(a.projects.list, func(p api.ProjectInfo) bool { return p.Name == project })
-		switch {
-		case a.target().isDisposable() || a.isIsolated(project) || exists:
-		case isRunning || !a.canPrompt():
-			cli.PrintLine(a.Stderr, "project %s is new and open, so it can call other open projects, and they can call it; "+
-				"to isolate it, run 'orchctl project create %[1]s' first, or 'orchctl project isolate %[1]s' later",
-				project)
-		default:
-			if err := a.promptForIsolation(project); err != nil {
-				return err
-			}
+		isFirst := !hasValue(owners.Services, project) && len(owners.Services) > 0
+		isUnasked := slices.Contains(p.toIsolate, project) || slices.Contains(owners.PlainNames, project)
+		if isFirst && isUnasked {
+			p.firstApplied = append(p.firstApplied, project)
 		}
 	}
 
 	return nil
 }
 
-func (a *applier) promptForIsolation(project string) error {
-	defer a.pauseRenewals()()
-	fmt.Fprintf(a.Stderr, `Project %s is new, and the cluster has other projects. An isolated project gets its own services and volumes,
-called %s, and neither calls other projects nor is called by them. If this is a renamed project, answer no.
-Isolate project %[1]s? [Y/n] `, project, fsm.SeparatedName(project, "NAME", 0))
-	line, err := bufio.NewReader(a.promptInput()).ReadString('\n')
-	switch answer := strings.ToLower(strings.TrimSpace(line)); {
-	case err != nil || !slices.Contains([]string{"", "y", "yes", "n", "no"}, answer):
-		return errors.New("nothing was done")
-	case !strings.HasPrefix(answer, "n"):
-		a.projects.toIsolate = append(a.projects.toIsolate, project)
-	}
-	return nil
+func (p projectState) isNew(project string) bool {
+	return !slices.ContainsFunc(p.list, func(info api.ProjectInfo) bool { return info.Name == project })
 }
 
-// createProjects creates the projects that the user wants isolated. That is put off until the
-// confirmation, unless an image is pushed, which needs its project.
+// createsProjects reports whether the apply adds the projects of its file. A preview has been added for it.
+func (a *applier) createsProjects() bool {
+	return !a.target().isDisposable() && !a.projects.userIsScoped()
+}
+
+// becomesIsolated reports whether a project is new, and is created as an isolated one.
+func (a *applier) becomesIsolated(file specFile, project string, owners api.Owners) bool {
+	if !a.projects.isNew(project) || slices.Contains(a.projects.staysOpen, project) {
+		return false
+	}
+	return a.createsProjects() && owners.Level >= fsm.SafeDefaultsLevel && !file.namesRunningService(project, owners)
+}
+
+// namesRunningService reports whether the file only adds a project to a service that runs without one. Its callers
+// rely on it being open.
+func (f specFile) namesRunningService(project string, owners api.Owners) bool {
+	return slices.ContainsFunc(f.specs, func(s appspec.Spec) bool {
+		owner, exists := owners.Services[s.Name]
+		return s.Project == project && exists && owner == "" && f.mayAddProject(s)
+	})
+}
+
+func (a *applier) noteOpenProject(project string) {
+	if slices.Contains(a.projects.staysOpen, project) {
+		return
+	}
+
+	first := ""
+	if a.projects.level < fsm.SafeDefaultsLevel {
+		first = "'orchctl upgrade --finish' first, or "
+	}
+	cli.PrintLine(a.Stderr, "project %s is new and open, so it can call other open projects, and they can call it; "+
+		"to isolate it, run %s'orchctl project isolate %[1]s' later", project, first)
+}
+
+// noteIsolation adds a line to the plan of a first apply, if there is anything to be isolated from.
+func (a *applier) noteIsolation() {
+	for _, project := range a.projects.firstApplied {
+		note := fmt.Sprintf("project %s is isolated: calls from and to other projects need shared_with", project)
+		if a.projects.isolationGap != "" {
+			note += "; but " + a.projects.isolationGap
+		}
+		cli.PrintLine(a.Stdout, "note: %s", note)
+	}
+}
+
+// createProjects creates the new isolated projects. That is put off until the confirmation, unless an image is pushed,
+// which needs its project.
 func (a *applier) createProjects() error {
 	ctx, cancel := a.requestContext()
 	defer cancel()
 	for _, project := range a.projects.toIsolate {
-		if err := a.client.CreateProject(ctx, api.NewProject{Name: project}); err != nil {
+		p, err := a.client.DefineNames(ctx, project, api.ProjectNames{IsolateNew: true})
+		if err != nil {
 			return fmt.Errorf("create project %s: %w", project, err)
 		}
+		if !p.Isolated {
+			return fmt.Errorf("another command has just created project %s as an open one: apply again", project)
+		}
 		a.projects.isolated = append(a.projects.isolated, project)
-		fmt.Fprintf(a.Stderr, "created the isolated project %s\n", project)
 	}
 	a.projects.toIsolate = nil
 	return nil
@@ -173,6 +213,9 @@ func (a *applier) createProjects() error {
 func (a *applier) defineNames(file specFile, specs []appspec.Spec) error {
 	if !a.projects.recorded {
 		return nil
+	}
+	if err := a.createProjects(); err != nil {
+		return err
 	}
 
 	ctx, cancel := a.requestContext()
@@ -229,16 +272,40 @@ func (a *applier) deletableVolumes(file specFile, specs []appspec.Spec, project 
 	return deletable
 }
 
-// checkSharedUses leaves out of the plans what is adopted rather than shared. It also applies the
-// rule of isolated projects to those that the cluster does not have yet.
+// checkSharedUses leaves out of the plans what is adopted rather than shared. It also refuses what the projects of one
+// file would begin to share, which no single plan shows.
 func (a *applier) checkSharedUses(specs []appspec.Spec, plans []Result) error {
 	for i, spec := range specs {
 		p := &plans[i]
 		p.SharedUses = slices.DeleteFunc(p.SharedUses, func(u fsm.SharedUse) bool { return slices.Contains(a.projects.adoptedFrom, u.Project) })
-		if len(p.SharedUses) > 0 && !a.share && slices.Contains(a.projects.toIsolate, spec.Project) {
-			return fmt.Errorf("service %s: %s, and isolated projects share nothing by accident: use another, or allow it with 'orchctl apply --share'",
-				spec.Name, p.SharedUses[0])
+
+		for j, earlier := range specs[:i] {
+			bothNew := p.Base == 0 && plans[j].Base == 0
+			if a.share || !bothNew || earlier.Project == spec.Project {
+				continue
+			}
+			if shared := a.sharedInFile(earlier, spec); shared != "" {
+				return fmt.Errorf("services %s and %s are in different projects, and both use %s: "+
+					"use another, or allow it with 'orchctl apply --share'", earlier.Name, spec.Name, shared)
+			}
 		}
 	}
 	return nil
+}
+
+// sharedInFile describes a volume or host path that services of two projects may share only with --share.
+func (a *applier) sharedInFile(one, other appspec.Spec) string {
+	for _, m := range one.Mounts {
+		if a.projects.level >= fsm.SafeDefaultsLevel && slices.ContainsFunc(other.Mounts, m.SharesWrites) {
+			return "host path " + m.Source
+		}
+	}
+
+	isolated := a.isIsolated(one.Project) || a.isIsolated(other.Project)
+	for _, v := range one.Volumes {
+		if _, mounts := other.Volume(v.Name); mounts && isolated {
+			return "volume " + v.Name
+		}
+	}
+	return ""
 }

@@ -13,7 +13,7 @@ func TestPruneRemovesOnlyProjectsDroppedServices(t *testing.T) {
 	if _, err := l.ProposeHere(t.Context(), fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20}); err != nil {
 		t.Fatal(err)
 	}
-	one := "name: web\nimage: x\nproject: shop\nroutes: [/shop]\n"
+	one := "name: web\nimage: x\nproject: shop\nhosts: [shop.test]\n"
 	clitest.WriteTestFile(t, "both.yaml",
 		one+"---\nname: old\nimage: x\nproject: shop\nprivate: true\n---\nname: other\nimage: x\nproject: blog\nprivate: true\n")
 	clitest.WriteTestFile(t, "one.yaml", one)

@@ -86,6 +86,9 @@ func (a *applier) run(input compose.Input) (err error) {
 	}
 	err = a.applyInput(input)
 	if err == nil {
+		err = a.waitForAdoptedContainers()
+	}
+	if err == nil {
 		return a.waitForHealthChecks()
 	}
 	if !a.deploying && errors.Is(err, context.Canceled) {

@@ -132,7 +132,7 @@ func (a *applier) addImageVolumes(iv imageVolumes, file specFile, specs []appspe
 			}
 
 			generated := compose.AnonymousVolumeName(s.nameInFile, target)
-			name, err := a.nameImageVolume(iv.owners, generated, s.spec.Project)
+			name, err := a.nameImageVolume(iv.owners, generated, *s.spec)
 			if err != nil {
 				return nil, err
 			}
@@ -158,14 +158,18 @@ func (a *applier) addImageVolumes(iv imageVolumes, file specFile, specs []appspe
 
 // nameImageVolume returns the name in the cluster for a generated name, with the choices that
 // nameSpecs offers if another project has it.
-func (a *applier) nameImageVolume(owners api.Owners, generated, project string) (string, error) {
+func (a *applier) nameImageVolume(owners api.Owners, generated string, spec appspec.Spec) (string, error) {
+	project := spec.Project
 	r := nameResolver{file: specFile{volumeChoices: a.useVolumes}, owners: owners, inFile: map[string]bool{}}
+	isFree := spec.Separated.IsZero() && r.allNamesFree(project) && isFreeFor(project, r.ownersOf(kindVolume, generated))
+	r.keepsNames = map[string]bool{project: r.mayKeepNames(project) && isFree}
+
 	name := r.volumeName(generated, project)
 	if len(r.undecided) > 0 {
 		if err := a.chooseRestored(r.undecided, promptIfPossible); err != nil {
 			return "", err
 		}
-		return a.nameImageVolume(owners, generated, project)
+		return a.nameImageVolume(owners, generated, spec)
 	}
 
 	if len(r.clashes) == 0 {
@@ -173,6 +177,9 @@ func (a *applier) nameImageVolume(owners api.Owners, generated, project string) 
 	}
 
 	r.adoptErr = r.checkAdoptable()
+	if r.isIsolated(project) { // a project is adopted before anything is planned
+		r.adoptErr = errors.New("this needs the flag on the command line, and a project that has no services yet")
+	}
 	if a.clash == (clashChoice{}) {
 		question := describeClashes(r.namedSpecs, owners)
 		if !a.canPrompt() {

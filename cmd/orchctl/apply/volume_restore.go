@@ -17,7 +17,7 @@ import (
 // restoredChoice is a volume of the file that is either the one with its name, or the separated one.
 type restoredChoice struct {
 	project, nameInFile, separatedName string
-	hasPlain, hasSeparated, isolated   bool     // whether each has been restored; whether the project is isolated
+	hasPlain, hasSeparated, isolated   bool     // whether each has been restored; whether new names get the prefix
 	rivals                             []string // restored volumes that may be another project's of that name
 }
 
@@ -40,7 +40,7 @@ func (r *nameResolver) restoredVolumeName(nameInFile, project string) string {
 		return restored && len(r.ownersOf(kindVolume, name)) == 0
 	}
 
-	c := restoredChoice{project: project, nameInFile: nameInFile, hasPlain: unowned(nameInFile), isolated: r.isIsolated(project)}
+	c := restoredChoice{project: project, nameInFile: nameInFile, hasPlain: unowned(nameInFile), isolated: r.addsPrefix(project)}
 	mustSeparate := c.isolated || len(plainOwners) > 0
 	for attempt := 0; c.separatedName == ""; attempt++ { // as in resolveClash
 		name := fsm.SeparatedName(project, nameInFile, attempt)

@@ -53,10 +53,19 @@ func TestRestoredVolumesReturnToTheirProjects(t *testing.T) {
 		t.Run(name+"/open", func(t *testing.T) {
 			c := newRestoredCluster(t)
 			restore(c)
+			clitest.OpenProjects(t, c.FakeLeader, "blog", "shop", "wiki")
 			clitest.WantRefusal(t, "apply -f wiki.yaml --yes", "volume store belongs to project blog")
 			clitest.MustRun(t, "apply", "-f", "shop.yaml")
 			clitest.MustRun(t, "apply", "-f", "blog.yaml", "--separate")
 			clitest.WantServices(t, c.FakeLeader, shopFirst)
+		})
+		t.Run(name+"/new", func(t *testing.T) {
+			c := newRestoredCluster(t)
+			restore(c)
+			clitest.WantRefusal(t, "apply -f wiki.yaml --yes", "volume store belongs to project blog")
+			clitest.MustRun(t, "apply", "-f", "shop.yaml")
+			clitest.MustRun(t, "apply", "-f", "blog.yaml")
+			clitest.WantServices(t, c.FakeLeader, "blog/db:store shop/shop-db:shop-store")
 		})
 		t.Run(name+"/isolated", func(t *testing.T) {
 			c := newRestoredCluster(t)
@@ -87,6 +96,7 @@ func TestRestoreLeavesOwnersAlone(t *testing.T) {
 
 func TestBackupsWithoutAProjectNeedAChoice(t *testing.T) {
 	c := newRestoredCluster(t, "store", "shop-store")
+	clitest.OpenProjects(t, c.FakeLeader, "blog", "shop")
 	c.RestoreVolume("store")
 	clitest.WantRefusal(t, "apply -f shop.yaml --yes --separate", "orchctl volume restore shop-store")
 	c.RestoreVolume("shop-store", "store")
@@ -149,8 +159,9 @@ func TestSpecOfAFormerlyIsolatedProjectFindsItsVolume(t *testing.T) {
 	c := newRestoredCluster(t)
 	c.RestoreVolume("shop-store:shop")
 	clitest.WriteTestFile(t, "db.yaml", strings.Replace(nativeDB, "name: data", "name: store", 1))
-	clitest.WantRefusal(t, "apply -f db.yaml -p shop --yes", "orchctl project create shop")
-	clitest.MustRun(t, "project", "create", "shop")
+	clitest.OpenProjects(t, c.FakeLeader, "shop")
+	clitest.WantRefusal(t, "apply -f db.yaml -p shop --yes", "orchctl project isolate shop")
+	clitest.Isolate(t, c.FakeLeader, "shop")
 	clitest.MustRun(t, "apply", "-f", "db.yaml", "-p", "shop")
 	clitest.WantServices(t, c.FakeLeader, "shop/shop-db:shop-store")
 }
@@ -171,6 +182,7 @@ func TestRestoredVolumeKeepsItsNameInTheFile(t *testing.T) {
 func TestChoiceThatCannotBeFollowedIsRefused(t *testing.T) {
 	c := newRestoredCluster(t)
 	c.RestoreVolume("store", "shop-store")
+	clitest.OpenProjects(t, c.FakeLeader, "shop")
 	clitest.WriteTestFile(t, "db.yaml", strings.Replace(nativeDB, "name: data", "name: store", 1))
 	clitest.WantRefusal(t, "apply -f db.yaml -p shop --yes --use-volume store=shop-store", "write shop-store in the file")
 	clitest.WantServices(t, c.FakeLeader, "")

@@ -25,6 +25,9 @@ type Cluster struct {
 	// OnlyForRun names those of Running that 'orchctl run' has stored, and that have no containers.
 	OnlyForRun []string
 
+	// OpenProjects are the projects that exist and are not isolated.
+	OpenProjects []string
+
 	// Volumes names the volumes that services use, or have used.
 	Volumes []string
 

@@ -122,6 +122,11 @@ func (o *createOptions) create(p *installation) error {
 		}
 	}
 
+	if o.project == "" {
+		cli.PrintLine(p.Stderr, "note: a new project is isolated, and can call the database only after "+
+			"'orchctl postgres create %s --project PROJECT'", o.name)
+	}
+
 	p.dumpSoon(allDumps)
 	if err := p.printURL(o.name, *o.driver, url); err != nil || !o.attach {
 		return err

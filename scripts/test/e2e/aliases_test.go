@@ -27,6 +27,7 @@ func TestPortMoveAndAliases(t *testing.T) {
 		return path
 	}
 	c.commandTime = 5 * time.Minute
+	c.openProjects("shop", "blog") // only there do aliases lead to another project
 	c.ctl("apply", "--wait", "5m", "-f", file(service("shop", "web", "command: [serve, web]"),
 		service("blog", "cache", "private: true, command: [serve, blog], aliases: [blog_cache]")))
 	waitUntilServing(t, c)

@@ -221,6 +221,14 @@ func (c *cluster) apply(yaml string) string {
 	return c.ctl("apply", "--yes", "--wait", "0", "-f", path)
 }
 
+// openProjects creates open projects, like those from release 1.0.0.
+func (c *cluster) openProjects(names ...string) {
+	c.t.Helper()
+	for _, name := range names {
+		c.must(c.via.OpenProject(c.ctx, name))
+	}
+}
+
 // applyFile applies a spec from NAME.yaml, in which IMAGE is the image of acts. It has no deadline, and does not
 // wait for the rollout.
 func (c *cluster) applyFile(name, yaml string) {

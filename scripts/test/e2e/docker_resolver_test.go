@@ -22,7 +22,7 @@ configs:
     content: "server { listen 80; resolver 127.0.0.11; set $$api api:8000; location / { proxy_pass http://$$api; } }"
 `
 
-// Both commands that the warning names give nginx the resolver that it has under Compose.
+// A new project gives nginx the resolver that it has under Compose, and so does the advice for an open one.
 func TestAdviceGivesNginxDockersResolver(t *testing.T) {
 	built := applicationsImage(t, "python3-django", "python3-whitenoise", "gunicorn", "nginx-light")
 	runParallel(t)
@@ -35,6 +35,7 @@ func TestAdviceGivesNginxDockersResolver(t *testing.T) {
 	t.Run("isolate", func(t *testing.T) {
 		c, _ := startCluster(t, 1, "")
 		c.image = image
+		c.openProjects("shop")
 		if plan := c.apply(resolverCompose); !strings.Contains(plan, "'orchctl project isolate shop'") {
 			t.Fatalf("the plan does not advise isolation:\n%s", plan)
 		}
@@ -43,10 +44,9 @@ func TestAdviceGivesNginxDockersResolver(t *testing.T) {
 		awaitPage(c)
 	})
 
-	t.Run("create", func(t *testing.T) {
+	t.Run("new", func(t *testing.T) {
 		c, _ := startCluster(t, 1, "")
 		c.image = image
-		c.ctl("project", "create", "shop")
 		if plan := c.apply(resolverCompose); strings.Contains(plan, "127.0.0.11") {
 			t.Errorf("the plan warns although the project is isolated:\n%s", plan)
 		}

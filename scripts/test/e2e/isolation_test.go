@@ -94,6 +94,7 @@ func TestStagingCannotCallProduction(t *testing.T) {
 	runParallel(t)
 	c := startCallerCluster(t, 1, func(*testcluster.Node) {})
 	const db = "name: db, command: [serve, shop], aliases: [shop_db]"
+	c.openProjects("shop")
 	c.applyCallers("shop", db, "name: cache, command: [serve, shop]")
 	c.ctl("project", "create", "staging")
 	c.applyCallers("staging", "name: db, hostname: db, command: [serve, staging]",

@@ -153,10 +153,10 @@ func newDualStackNode(t *testing.T) dualStackNode {
 	return d
 }
 
-// startDualStackNode runs web and db in two isolated projects.
-func startDualStackNode(t *testing.T) dualStackNode {
+// startDualStackEngine starts the node, with the image of a program in testdata.
+func startDualStackEngine(t *testing.T, program string) dualStackNode {
 	d, ctx := newDualStackNode(t), stepContext(t, t.Context(), 3*time.Minute)
-	d.image = testdataImage(t, "ports")
+	d.image = testdataImage(t, program)
 	d.must(d.machine.runInside(func() (err error) {
 		d.via.Engine, err = testcluster.StartEngine(ctx, filepath.Join(d.Dir, "e"))
 		return err
@@ -167,11 +167,17 @@ func startDualStackNode(t *testing.T) dualStackNode {
 	_, err = d.via.Engine.Docker(ctx, "load", "-i", archive)
 	d.must(err)
 	d.must(d.Up(ctx, ""))
+	return d
+}
+
+// startDualStackNode runs web and db in two isolated projects.
+func startDualStackNode(t *testing.T) dualStackNode {
+	d, ctx := startDualStackEngine(t, "ports"), stepContext(t, t.Context(), 3*time.Minute)
 	d.ctl("project", "create", "blog")
 	d.ctl("project", "create", "shop")
 	d.applyInProject("blog", fmt.Sprintf(listenAllWeb, d.image))
 	d.applyInProject("shop", fmt.Sprintf(listenAllDB, d.image, 3001))
-	_, err = d.via.WaitHealthy(ctx, 2)
+	_, err := d.via.WaitHealthy(ctx, 2)
 	d.must(err)
 	return d
 }

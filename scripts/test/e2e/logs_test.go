@@ -107,7 +107,6 @@ func TestLogsOutliveContainers(t *testing.T) {
 
 	c.awaitOutput("access 19999 ", "logs", "noisy", "--grep", "^access 19999 ")
 	c.ctl("down", "-p", "shop", "--yes")
-	c.ctl("project", "isolate", "shop", "--yes") // only now, because nodes that share an engine race for a subnet
 	reader := grantAndLogIn(t, c.ctx, c.via, "reader", "read", "--project", "shop")
 	c.await("the removed service has all its lines", func() error {
 		out, err := reader.ctl(c.ctx, "logs", "web", "-n", "0")

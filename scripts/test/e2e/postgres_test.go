@@ -143,7 +143,7 @@ for project in shop blog blog; do orchctl postgres create $project --project $pr
 orchctl postgres backup --every 2h; orchctl postgres backup --every 90m`)
 	c.expect(generations, before)
 	c.expect(`orchctl get db | grep -E '^      every:|^  - (shop|blog)$' | tr -d ' ' | sort | paste -s`, "-blog\t-shop\tevery:1h30m0s\tevery:24h0m0s")
-	apply := strings.Replace(applyShops, "--yes", "--yes --wait 2m $([ $project = shop ] || echo --separate)", 1)
+	apply := strings.Replace(applyShops, "--yes", "--yes --wait 2m", 1)
 	c.sh(apply)
 	c.expectApplications()
 	c.expectFailure(`orchctl exec shop-db -- sh -c 'psql "$URL" -c "\c blog"'`, "pg_hba.conf rejects")
@@ -203,7 +203,7 @@ for service in db etcd; do orchctl get $service >$service.yaml; orchctl service 
 	// Without etcd, the members create nothing before they are stopped.
 	c.sh(`{ cat db.yaml; echo 'shared_with: [shop]'; } | orchctl apply -f - --yes --wait 0; orchctl stop db
 orchctl apply -f etcd.yaml --yes --wait 0; orchctl stop etcd; orchctl project create shop`)
-	c.sh(strings.Replace(applyShops, "--yes", "--yes --wait 0 $([ $project = shop ] || echo --separate)", 1))
+	c.sh(strings.Replace(applyShops, "--yes", "--yes --wait 0", 1))
 	c.expectFailure("orchctl postgres recover --from ffffffff", "found no dump")
 	from := c.sh("orchctl volume backups postgres-databases | awk 'NR == 2 { print $1 }'")
 	c.sh(`orchctl postgres recover --from ` + from + ` --image "$(cat image)" >log 2>&1 &

@@ -62,6 +62,9 @@ func TestIsolatedProjectsRunTheirOwnBuilds(t *testing.T) {
 	run("RELEASE=", "apply -f build.yaml --no-build -p live", "nothing changes")
 	wantRelease("live-app", "live")
 	wantRelease("staging-app", "staging")
+	if err := node.OpenProject(ctx, "open"); err != nil {
+		t.Fatal(err)
+	}
 	run("RELEASE=", "apply -f run.yaml --dry-run -p open", "does not have app:latest")
 
 	// The tag of a build by hand stays on the engine after its push.

@@ -31,8 +31,14 @@ volumes: {db_data: }
 // that a separated db finds its data again after a delete.
 func TestTwoProjectsWithTheSameNames(t *testing.T) {
 	runParallel(t)
+	t.Run("isolated", func(t *testing.T) { checkProjectsWithTheSameNames(t) })
+	t.Run("open", func(t *testing.T) { checkProjectsWithTheSameNames(t, "blog", "shop") })
+}
+
+func checkProjectsWithTheSameNames(t *testing.T, open ...string) {
 	image := testdataImage(t, "owner")
 	c, ctx := startCluster(t, 2, "")
+	c.openProjects(open...)
 	files := map[string]string{}
 	for _, project := range []string{"blog", "shop"} {
 		path, err := c.WriteSpec(project, strings.NewReplacer("IMAGE", image, "PROJECT", project).Replace(projectFile))
@@ -44,13 +50,13 @@ func TestTwoProjectsWithTheSameNames(t *testing.T) {
 	c.commandTime = 2 * time.Minute
 
 	c.ctl("apply", "-f", files["blog"], "--wait", "5m")
-	if out, err := c.Nodes[1].Ctl(ctx, "apply", "-f", files["shop"], "--yes"); err == nil || !strings.Contains(out, "service db belongs to project blog") {
+	if out, err := c.Nodes[1].Ctl(ctx, "apply", "-f", files["shop"], "--yes"); err == nil || !strings.Contains(out, "volume db-data belongs to project blog") {
 		t.Fatalf("apply --yes of the second project: %v, want a refusal\n%s", err, out)
 	}
 	c.on(c.Nodes[1]).ctl("apply", "-f", files["shop"], "--separate", "--wait", "5m")
 	for _, project := range []string{"blog", "shop"} {
-		c.ctl("exec", project+"-client", "--", "/owner", "expect", project)
-		c.on(c.Nodes[1]).ctl("run", project+"-client", "--", "/owner", "expect", project)
+		c.ctl("exec", "-p", project, project+"-client", "--", "/owner", "expect", project)
+		c.on(c.Nodes[1]).ctl("run", "-p", project, project+"-client", "--", "/owner", "expect", project)
 	}
 	c.ctl("exec", "shop-db", "--", "/owner", "expect", "shop")
 
@@ -66,5 +72,5 @@ func TestTwoProjectsWithTheSameNames(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.on(c.Nodes[1]).ctl("apply", "-f", files["shop"], "--wait", "5m")
-	c.ctl("run", "shop-client", "--", "/owner", "expect", "shop shop")
+	c.ctl("run", "-p", "shop", "shop-client", "--", "/owner", "expect", "shop shop")
 }

@@ -111,7 +111,7 @@ func TestTakeOverFromComposeV1(t *testing.T) {
 		testutil.Missing(t, "needs Compose v1 (apt-get install docker-compose, on Debian 12)")
 	}
 	a := startOldApplication(t, "docker-compose", 3)
-	a.ctl("project", "create", a.name) // it is isolated, so its names differ from the file's
+	a.ctl("project", "create", a.name) // so its names differ from the file's
 	a.ctl("project", "set", a.name, "--port", strings.TrimSpace(a.run("printenv", "PORT")))
 	a.logIn("deployer", "deploy")
 	a.expectRefusal("needs the role of an import", "--yes")
@@ -282,6 +282,8 @@ func (a *oldApplication) finish() string {
 	out := a.run(a.takeOver("--yes")...)
 	a.expectIn(out, "web is live at")
 	a.expectOld(oldStopped)
+	a.expectIn(a.ctl("project", "ls"), a.name+" isolated")
+	a.run(a.orchctl("exec", "main-db", "--", "wget", "-qO-", "http://web:3000/photo")...)
 	if got := a.run(a.orchctl("exec", "main-db", "--", "sh", "-ec", describeFiles)...); got != a.files {
 		a.t.Errorf("files under orch:\n%s\nwant those under Compose:\n%s", got, a.files)
 	}

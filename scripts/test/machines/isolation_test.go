@@ -73,7 +73,7 @@ func (s *scenario) shell(script string, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// deployShops applies one Compose file as the projects shop and staging, and returns its image.
+// deployShops applies one Compose file as the open project shop and as staging, and returns its image.
 func (s *scenario) deployShops(m *machines.Machine) (image string) {
 	image = s.Name + "-shop:1"
 	s.t.Cleanup(func() { testcluster.Docker(context.Background(), "rmi", image) })
@@ -81,6 +81,7 @@ func (s *scenario) deployShops(m *machines.Machine) (image string) {
 docker save $1 | docker exec -i $0 docker load -q
 docker exec -i $0 tee /tmp/compose.yaml <scripts/test/machines/testdata/shop/compose.yaml`, m.Name, image)
 	s.waitForService() // the machines deploy acts by themselves, and the probe counts on it being first
+	s.runOn(m, testcluster.OpenProjectCommand(testcluster.PackagedSocket, "shop"))
 	s.runOn(m, fmt.Sprintf(`cd /tmp
 export IMAGE=%s NODES='%s %s' DEFAULT_BRIDGE=$(ip -4 -br address show docker0 | grep -oP '(\d+\.){3}')
 orchctl push $IMAGE

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"orch/agent/api"
+	"orch/scripts/testkit/testcluster"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -72,6 +73,7 @@ func (m machine) pushImage() string {
 // deploy applies one Compose file as the open project shop and the isolated project staging.
 func (m machine) deploy() {
 	image := m.pushImage()
+	m.guest.run(testcluster.OpenProjectCommand(testcluster.PackagedSocket, "shop"))
 	m.host.run("orchctl project create staging")
 	for _, project := range []string{"shop", "staging"} {
 		m.host.run(fmt.Sprintf(`export IMAGE=%s COPY=%s

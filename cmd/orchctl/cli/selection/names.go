@@ -90,7 +90,7 @@ func (p Project) GeneratedVolumes(name string) (names []string) {
 func (p Project) Volume(ctx context.Context, c *api.Client, name string) (Target, error) {
 	inFile := cmp.Or(p.File.Volumes[name], strings.ReplaceAll(name, "_", "-"))
 	// In an isolated project, a name of the file is never another of its volumes' name in the cluster.
-	getsPrefix := p.Isolated && p.File.Volumes[name] != "" && !p.File.External[inFile]
+	getsPrefix := p.Isolated && !p.PlainNames && p.File.Volumes[name] != "" && !p.File.External[inFile]
 
 	var own string
 	for _, v := range p.Volumes {
@@ -145,7 +145,7 @@ func (p Project) absentVolume(ctx context.Context, c *api.Client, name string) (
 	prefixed := fsm.SeparatedName(p.Name, name, 0)
 	short, hasPrefix := strings.CutPrefix(name, fsm.SeparatedName(p.Name, "", 0))
 	switch {
-	case !p.Isolated || p.File.External[name]:
+	case !p.Isolated || p.PlainNames || p.File.External[name]:
 	case p.File.Volumes[name] != "" || !hasPrefix:
 		name = prefixed
 	case p.File.Volumes[short] == "":

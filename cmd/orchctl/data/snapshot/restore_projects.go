@@ -108,19 +108,20 @@ func (r projectRestore) restore(ctx context.Context, c *api.Client) error {
 	for _, p := range r.projects {
 		now, exists := r.cluster.Project(p.Name)
 		var err error
-		if p.Isolated && !exists {
+		hasPlainNames := p.PlainNames && r.cluster.AtLevel() >= fsm.SafeDefaultsLevel
+		if p.Isolated && !exists && !hasPlainNames {
 			err = c.CreateProject(ctx, api.NewProject{Name: p.Name})
-		} else if p.Isolated && !now.Isolated {
+		} else if p.Isolated && exists && !now.Isolated {
 			err = c.IsolateProject(ctx, p.Name, true)
 		}
 
-		names := api.ProjectNames{Names: p.Names, Deletable: map[string]bool{}}
+		names := api.ProjectNames{Names: p.Names, Deletable: map[string]bool{}, IsolateNew: hasPlainNames}
 		if !exists { // otherwise, a volume may have become external since
 			for _, volume := range p.DeletableVolumes {
 				names.Deletable[volume] = true
 			}
 		}
-		if err == nil { // this also creates an open project
+		if err == nil { // this also creates the other projects
 			_, err = c.DefineNames(ctx, p.Name, names)
 		}
 		if err == nil && len(now.OriginalNames) == 0 && r.cluster.AtLevel() >= fsm.SafeDefaultsLevel {

@@ -64,6 +64,16 @@ func ActsImage(l *FakeLeader) string {
 	return sv.Spec.Image
 }
 
+// OpenProjects creates open projects, as release 1.0.0 did at a first apply. It needs fsm.ProjectLevel.
+func OpenProjects(t *testing.T, l *FakeLeader, projects ...string) {
+	t.Helper()
+	for _, name := range projects {
+		if _, err := l.ProposeHere(t.Context(), fsm.DefineNames{Project: name}); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 // Isolate creates isolated projects, or isolates existing ones.
 func Isolate(t *testing.T, l *FakeLeader, projects ...string) {
 	t.Helper()
@@ -106,8 +116,11 @@ volumes: {db_data: }
 func ServeTwoCopies(t *testing.T, isolated bool) *VolumeCluster {
 	t.Helper()
 	c := NewVolumeCluster(t)
+	OpenProjects(t, c.FakeLeader, "live")
 	if isolated {
-		c.Commit(fsm.PutProject{Name: "staging", Isolated: true})
+		Isolate(t, c.FakeLeader, "staging")
+	} else {
+		OpenProjects(t, c.FakeLeader, "staging")
 	}
 	WriteTestFile(t, "compose.yaml", "name: staging\n"+ShopFile)
 	WriteTestFile(t, "app.env", "IMAGE=app:1\n")
@@ -121,7 +134,7 @@ const (
 	WikiDB   = "services:\n  wikidb: {image: mariadb, volumes: ['db_data:/data']}\nvolumes: {db_data: }\n"
 )
 
-// WithBlog returns a cluster at the given level in which project blog runs WebAndDB. shop.yaml has
+// WithBlog returns a cluster at the given level in which the open project blog runs WebAndDB. shop.yaml has
 // the same services, and wiki.yaml the same volume.
 func WithBlog(t *testing.T, level int) *FakeLeader {
 	t.Helper()
@@ -129,6 +142,9 @@ func WithBlog(t *testing.T, level int) *FakeLeader {
 	l.Key = make([]byte, 32)
 	if _, err := l.ProposeHere(t.Context(), fsm.SetLevel{Level: level, Seen: 1 << 20}); err != nil {
 		t.Fatal(err)
+	}
+	if level >= fsm.ProjectLevel {
+		OpenProjects(t, l, "blog")
 	}
 	WriteTestFile(t, "blog.yaml", "name: blog\n"+WebAndDB)
 	WriteTestFile(t, "shop.yaml", "name: shop\n"+WebAndDB)
