@@ -280,6 +280,7 @@ test-miniflux: ## Upgrade Miniflux, which migrates PostgreSQL as it starts, and 
 test-watchdog: ## Kill, stop and cut off the owner of a volume on three machines
 test-setup: ## Install, extend and upgrade a cluster on bare machines over ssh
 test-isolation: ## Run one Compose file as production and staging on three machines, and try to cross over
+test-client-address: ## Check what a container sees of its TCP clients on three machines, through reloads and flushes
 test-previews: ## Deploy Miniflux and two previews of it over port 443 to three machines, and kill the leader
 test-rollback: ## Undo a failed migration of a Django shop on three machines, and kill orchctl and the leader meanwhile
 test-requests: ## Break a Django shop on three machines, and find its failed and slow requests after a restart
@@ -302,7 +303,7 @@ test-vm: ## Set up, use, upgrade and reboot Debian 13 with its own kernel in qem
 chaos: ## Inject faults into three machines under load (CASE=leader-killed SEED=7 for one case)
 
 PROOF_TARGETS := check-aws test-wireguard-kernel test-wordpress test-watchdog test-setup test-isolation test-previews \
-	test-backup-open test-miniflux test-parity test-mail \
+	test-backup-open test-miniflux test-parity test-mail test-client-address \
 	test-rollback test-requests test-rehearsal test-reboot test-tutorial test-postgres chaos-volumes chaos-postgres \
 	chaos-power test-postgres-archive chaos-backups test-recovery test-take-over test-addresses test-vm chaos \
 	test-lifecycle
@@ -382,6 +383,12 @@ bench-idle: ## Compare the idle CPU of eight containers with the default check, 
 
 bench-isolation: ## Compare calls and repairs in an open and an isolated project, among 1 and 100 projects; needs root
 	@BENCH_ISOLATION=1 $(GO_TEST) -v -count=1 -timeout 20m -run '^TestIsolationCost$$' ./scripts/test/e2e
+
+.PHONY: bench-client-address
+bench-client-address: export ARCHS = $(HOST_ARCH)
+bench-client-address: package ## Compare a published TCP port with and without client_address on three machines; needs root
+	@deb=$(HOST_DEB) && BENCH_CLIENT_ADDRESS=$$deb $(GO_TEST) -v -count=1 -timeout 25m \
+		-run '^TestClientAddressCost$$' ./scripts/test/machines
 
 bench-logs: ## Compare a search of 1 GiB of kept logs with gzip and grep, and repairs with and without kept logs
 	@BENCH_LOGS=1 $(GO_TEST) -v -count=1 -timeout 30m -run '^Test(LogSearchCost|RepairCostOfLogs)$$' ./scripts/test/e2e

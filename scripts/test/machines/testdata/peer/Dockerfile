@@ -1,0 +1,3 @@
+FROM scratch
+COPY peer /
+ENTRYPOINT ["/peer"]
