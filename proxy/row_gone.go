@@ -118,7 +118,7 @@ func (p *Proxy) closeGoneRelays() map[placedContainer]int {
 		}
 
 		if relay.noteGone(p.cfg.ResponseIdleTimeout) {
-			relay.closeUpstream()
+			abortUpstream(relay.upstream)
 			delete(w.relays, relay)
 			closed[relay.container]++
 		}
@@ -142,11 +142,12 @@ func (r *watchedRelay) noteGone(limit time.Duration) bool {
 	return r.idleChecks >= goneChecks || time.Since(r.goneSince) >= limit
 }
 
-func (r *watchedRelay) closeUpstream() {
-	if tcp, ok := r.upstream.(interface{ SetLinger(int) error }); ok {
+// abortUpstream closes the connection to a container that must get no more data.
+func abortUpstream(upstream io.Closer) {
+	if tcp, ok := upstream.(interface{ SetLinger(int) error }); ok {
 		tcp.SetLinger(0) // unsent data must not arrive when a partition heals
 	}
-	go r.upstream.Close() // it may wait for a lost node
+	go upstream.Close() // it waits for reads in progress, and may wait for a lost node
 }
 
 // isGone reports whether a container has exited, has been replaced or removed, or is out of rotation on a lost

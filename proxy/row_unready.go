@@ -130,12 +130,11 @@ func (c *clientConn) disconnectFrom(k containerKey) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if rc := c.upstreamConn; rc != nil && rc.row.is(k) {
-		rc.SetLinger(0) // unsent data must not arrive when a partition heals
-		go rc.Close()   // it waits for reads in progress
+		abortUpstream(rc)
 	}
 	if tc := c.target; tc != nil && tc.slots.is(k) {
 		c.target = nil
-		go tc.stream.Close() // it may wait for a lost node
+		abortUpstream(tc.stream)
 	}
 }
 

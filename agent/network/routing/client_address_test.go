@@ -2,12 +2,19 @@ package routing
 
 import (
 	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"syscall"
 	"testing"
 
+	"orch/agent/cluster/pki"
 	"orch/fsm"
 	"orch/fsm/appspec"
 	"orch/proxy"
 	"orch/scripts/testkit/fixture"
+	"orch/scripts/testkit/testutil"
 )
 
 func TestClientAddressBeginsWithTheNextApply(t *testing.T) {
@@ -59,5 +66,24 @@ func TestHandshakesAreLimitedForEachNode(t *testing.T) {
 	cancel()
 	if _, err := limiter.acquire(ended, "n2"); err == nil {
 		t.Error("got a slot beyond the limit")
+	}
+}
+
+func TestStreamToANodeCanBeReset(t *testing.T) {
+	ended := make(chan error, 1)
+	conn, err := net.Dial("tcp", testutil.Serve(t, func(conn *net.TCPConn) {
+		_, err := io.Copy(io.Discard, conn)
+		ended <- err
+	}))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	stream := nodeStream{conn: tls.Client(&pki.Conn{Conn: conn}, &tls.Config{})}
+	if err := errors.Join(stream.SetLinger(0), conn.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if err := <-ended; !errors.Is(err, syscall.ECONNRESET) {
+		t.Errorf("the other node read %v, want a reset", err)
 	}
 }

@@ -2,8 +2,10 @@ package routing
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
+	"net"
 	"net/http/httptrace"
 	"sync"
 
@@ -28,20 +30,50 @@ func (d *ContainerDialer) DialContainer(ctx context.Context, node string, to pro
 		return nil, err
 	}
 
+	release := func() {}
 	if to.Client.IsValid() {
-		release, err := d.handshakes.acquire(ctx, node)
-		if err != nil {
+		if release, err = d.handshakes.acquire(ctx, node); err != nil {
 			return nil, err
 		}
 		defer release()
-		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { release() }})
 	}
+
+	var conn net.Conn
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
+		conn = info.Conn
+		release()
+	}})
 
 	stream, err := client.DialContainer(ctx, api.ContainerPort(to))
 	if errors.Is(err, api.ErrPortClosed) {
 		return nil, proxy.ErrPortClosed
 	}
-	return stream, err
+	if err != nil {
+		return nil, err
+	}
+	return nodeStream{stream, conn}, nil
+}
+
+// nodeStream is a stream to another node, and the connection that carries it.
+type nodeStream struct {
+	proxy.Stream
+	conn net.Conn
+}
+
+// SetLinger lets the proxy discard unsent data, which must not reach a replaced container when a partition heals.
+func (s nodeStream) SetLinger(seconds int) error {
+	for conn := s.conn; ; {
+		switch c := conn.(type) {
+		case *tls.Conn:
+			conn = c.NetConn()
+		case *pki.Conn:
+			conn = c.Conn
+		case *net.TCPConn:
+			return c.SetLinger(seconds)
+		default:
+			return errors.ErrUnsupported
+		}
+	}
 }
 
 // maxClientHandshakes limits the TLS handshakes with one node for outside clients. A burst of clients would otherwise

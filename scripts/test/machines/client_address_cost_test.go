@@ -20,7 +20,6 @@ func TestClientAddressCost(t *testing.T) {
 		testutil.NotApplicable(t, "run make bench-client-address")
 	}
 	s := newPeerLab(t, deb)
-	s.waitForService() // the machines deploy acts by themselves, which would disturb the measurements
 	direct := s.ownerOf("peer-direct")
 
 	for _, path := range []struct{ name, directHost, keptHost string }{

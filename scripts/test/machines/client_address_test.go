@@ -130,7 +130,9 @@ func (s *peerLab) expectSeen(from, host, want string) {
 	}
 }
 
-func (s *peerLab) clientIP() string { return s.ask(s.Client, s.Client, "113", "who") }
+func (s *peerLab) clientIP() string {
+	return s.shell(`docker inspect -f '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' $0`, s.Client)
+}
 
 // expectClientsSeen connects to every node, from outside and from every node.
 func (s *peerLab) expectClientsSeen(when string) {
