@@ -90,7 +90,7 @@ func scenarios() []proof {
 			usesPackage: true, needs: lab},
 		{name: "mail", dir: machines, tests: []string{"TestMail"}, timeout: "40m", usesPackage: true, needs: lab},
 		{name: "client-address", dir: machines, tests: []string{"TestClientAddress"}, timeout: "25m",
-			usesPackage: true, needs: lab},
+			usesPackage: true, needs: append([]requirement{program("wireguard-go")}, lab...)},
 		{name: "setup", dir: machines, tests: []string{"TestSetup"}, timeout: "40m", usesPackage: true, needs: lab},
 		{name: "containerd", command: []string{"make", "test-containerd", "STORE=containerd", "DEBIAN=trixie"},
 			needs: engines},

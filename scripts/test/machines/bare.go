@@ -71,7 +71,7 @@ func (l *Lab) HostIP() string { return l.addr(1) }
 
 func (l *Lab) bareOptions(host string) []string {
 	return slices.Concat(dockerOptions,
-		[]string{"--hostname", host, "--device", "/dev/net/tun", "--env", "GATEWAY=" + l.addr(clientHost)})
+		[]string{"--hostname", host, "--env", "GATEWAY=" + l.addr(clientHost)})
 }
 
 func (l *Lab) prepareBare(ctx context.Context, client, m *Machine, keepDocker bool) error {

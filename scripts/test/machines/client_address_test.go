@@ -31,7 +31,13 @@ type peerLab struct {
 
 // TestClientAddress checks what a container sees of the clients of its published TCP ports.
 func TestClientAddress(t *testing.T) {
-	s := newPeerLab(t, testutil.ProofPackage(t))
+	deb := testutil.ProofPackage(t)
+	wireguardGo, err := exec.LookPath("wireguard-go")
+	if err != nil {
+		testutil.Missing(t, "needs wireguard-go: %v", err)
+	}
+
+	s := newPeerLab(t, deb)
 	if want := "on TCP ports 2525, 2526, the containers see each client's own address"; !strings.Contains(s.plan, want) {
 		t.Errorf("the plan lacks %q:\n%s", want, s.plan)
 	}
@@ -57,6 +63,9 @@ func TestClientAddress(t *testing.T) {
 	})
 	s.checkOwnerAway()
 
+	for _, m := range s.Machines {
+		s.must(machines.CopyFile(s.ctx, wireguardGo, m.Name, "/usr/bin/wireguard-go"))
+	}
 	s.keepConnections("WireGuard", func() { s.runOn(s.owner, "orchctl wireguard on") })
 	s.checkConnectingBack()
 

@@ -27,6 +27,7 @@ type Machine struct {
 // --privileged.
 var dockerOptions = []string{
 	"--cap-add", "SYS_ADMIN", "--cap-add", "NET_ADMIN", "--device", "/dev/fuse", "--cgroupns", "private",
+	"--device", "/dev/net/tun", // for wireguard-go
 	"--cap-add", "SYS_PTRACE", // for docker exec in a container of another user
 	"--security-opt", "seccomp=unconfined", "--security-opt", "apparmor=unconfined", "--security-opt", "systempaths=unconfined",
 	"--tmpfs", "/run:exec,mode=755", "--tmpfs", "/run/lock", "--tmpfs", "/tmp:exec",
