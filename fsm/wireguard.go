@@ -11,7 +11,7 @@ const MaxWireGuardPeers = 254
 // WireGuardMode says how nodes reach the containers of other nodes.
 type WireGuardMode string
 
-// The modes. The zero value means that WireGuard was never turned on.
+// The modes. The zero value means that nobody has turned WireGuard on or off.
 const (
 	WireGuardOff      WireGuardMode = "off"
 	WireGuardStarting WireGuardMode = "starting" // nodes test the tunnel; traffic is still plain

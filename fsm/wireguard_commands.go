@@ -20,10 +20,11 @@ func (c SetWireGuard) author() string { return c.By }
 
 func (c SetWireGuard) apply(d *draft) (any, error) {
 	w := &d.WireGuard
+	recordsFirstChoice := w.Mode == "" && d.AtLevel() >= SafeDefaultsLevel // a join over a public address needs one
 	switch {
 	case c.Mode != WireGuardOn && c.Mode != WireGuardOff:
 		return nil, fmt.Errorf(`%w: mode is %q, expected "on" or "off"`, ErrOutOfRange, truncate(string(c.Mode)))
-	case c.Mode == WireGuardOff && w.Enabled():
+	case c.Mode == WireGuardOff && (w.Enabled() || recordsFirstChoice):
 		w.Mode = WireGuardOff
 		d.addEvent("wireguard-off", "", 0, "", "requests between nodes are not encrypted")
 	case c.Mode == WireGuardOn && !w.Enabled():

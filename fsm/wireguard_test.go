@@ -66,3 +66,13 @@ func TestWireGuardRefusesBadCommands(t *testing.T) {
 		}
 	}
 }
+
+func TestWireGuardOffIsRecordedAsAFirstChoice(t *testing.T) {
+	for level, want := range map[int]WireGuardMode{SafeDefaultsLevel - 1: "", SafeDefaultsLevel: WireGuardOff} {
+		s := wireGuardState()
+		s.Level = level
+		if s = mustApply(t, s, SetWireGuard{Mode: WireGuardOff}); s.WireGuard.Mode != want {
+			t.Errorf("level %d: mode is %q, want %q", level, s.WireGuard.Mode, want)
+		}
+	}
+}

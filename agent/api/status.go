@@ -21,7 +21,7 @@ type Status struct {
 	Nodes       []NodeInfo      `json:"nodes"`
 	Pending     []Pending       `json:"pending"`
 	Impaired    []Impairment    `json:"impaired"`
-	// WireGuard is absent if the tunnel between nodes was never turned on.
+	// WireGuard is absent if the tunnel between nodes was never turned on or off.
 	WireGuard fsm.WireGuardMode `json:"wireguard,omitempty"`
 	Upgrade   Upgrade           `json:"upgrade"`
 	Votes     Votes             `json:"votes"`

@@ -113,7 +113,7 @@ func (a *Admitter) checkJoinRequest(req api.AdmitRequest, key string) (public an
 			api.ErrBadRequest, req.Node.ID, req.Node.Version, req.Protocol, a.cfg.Version, Protocol)
 	}
 
-	return public, nil
+	return public, checkEncryptionChoice(v, req.Node, key)
 }
 
 // buildAdmission returns the certificate and keys for a node that was added to the state.

@@ -65,12 +65,26 @@ func startNATCluster(t *testing.T) natScenario {
 	}, MaxIdleConnsPerHost: testcluster.Workers}
 	spec, err := c.WriteSpec("acts", actsSpec(3, 3))
 	c.must(err)
-	c.must(c.Up(c.ctx, spec))
+	c.joinOverPublicAddresses()
+	c.ctl("apply", "--yes", "--wait", "0", "-f", spec)
 	for _, n := range c.Nodes {
 		_, err = n.WaitHealthy(c.ctx, 3)
 		c.must(err)
 	}
 	return c
+}
+
+// joinOverPublicAddresses forms the cluster without the tunnel, which takes a user's choice.
+func (c natScenario) joinOverPublicAddresses() {
+	if err := c.Up(c.ctx, ""); err == nil || !strings.Contains(err.Error(), "'orchctl wireguard on'") {
+		c.t.Fatalf("join before a choice: error = %v, want advice on WireGuard", err)
+	}
+
+	c.ctl("wireguard", "off")
+	for _, n := range c.Nodes[1:] {
+		_, err := n.Join(c.ctx, c.Nodes[0])
+		c.must(err)
+	}
 }
 
 func (c natScenario) runOn(machine int, command string) {

@@ -21,7 +21,7 @@ func (a Commands) Join() *cobra.Command {
 
 The join token is read from --token, --token-file or stdin. To get it, run 'orchctl token show'
 on a member; 'orchctl init' also prints it. If a join is interrupted, run the command again
-to resume it.
+to resume it. If a node has a public address, first run 'orchctl wireguard on' or 'off' on a member.
 
 On a node that is already a member, join takes no token, and tells it the new address of another
 member. That is needed if most machines have new IP addresses. Switch the old machines off first

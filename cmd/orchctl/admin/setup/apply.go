@@ -196,6 +196,13 @@ func (r *runner) formCluster(ctx context.Context, p plan) error {
 		}
 	}
 
+	if p.plainText {
+		err := r.step(ctx, first, "leaving WireGuard off", nil, orchctlScript, "wireguard", "off", timeout)
+		if err != nil {
+			return err
+		}
+	}
+
 	for _, m := range p.add {
 		if m == first {
 			continue

@@ -23,6 +23,7 @@ type plan struct {
 	start        []*machine // stopped members, which are upgraded together
 	public       bool       // some traffic between nodes crosses the internet
 	wireGuard    bool
+	plainText    bool // the user has declined WireGuard, and a join needs that choice on record
 }
 
 // resumeOrder moves the machine to the front on which an interrupted run has created the cluster.
@@ -55,6 +56,7 @@ func makePlan(machines []*machine, r release, cfg Config) (p plan) {
 
 	enabledAutomatically := cfg.WireGuard == "auto" && p.public && len(p.add) > 0
 	p.wireGuard = first.wireGuardOn || cfg.WireGuard == "on" || enabledAutomatically
+	p.plainText = cfg.WireGuard == "off" && p.public && len(p.add) > 0
 	if first.wireGuardOn && cfg.WireGuard == "off" {
 		first.report("its cluster uses WireGuard: leave out --wireguard off, or run 'orchctl wireguard off' first")
 	}

@@ -115,6 +115,9 @@ func TestPlanChoosesAddressAndWireGuard(t *testing.T) {
 		if p.wireGuard != c.wireGuard || !slices.Equal(m.newOptions, want) || len(m.problems) > 0 {
 			t.Errorf("%+v: got WireGuard %t, options %q, problems %q", c, p.wireGuard, m.newOptions, m.problems)
 		}
+		if p.plainText != (c.flag == "off") {
+			t.Errorf("%+v: runs 'wireguard off': %t, want that only for --wireguard off", c, p.plainText)
+		}
 	}
 }
 
