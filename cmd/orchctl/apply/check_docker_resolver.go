@@ -1,15 +1,9 @@
 package apply
 
 import (
-	"archive/tar"
 	"bytes"
 	"fmt"
-	"io"
-	"io/fs"
 	"maps"
-	"os"
-	"path"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -27,12 +21,8 @@ var dockerResolverRE = regexp.MustCompile(`(?:^|[^\d.])127\.0\.0\.11(?:$|[^\d.]|
 // commentRE matches the comment in a line of a configuration file. nginx ends its statements with a semicolon.
 var commentRE = regexp.MustCompile(`(?:^\s*;|(?:^|[\s;])(?:#|//)).*`)
 
-// Limits of the search, because a mount may hold any amount of data.
-const (
-	maxResolverFileSize = 1 << 20
-	maxResolverEntries  = 200 // of a directory that is not sent as a bundle
-	maxResolverPlaces   = 3   // that a warning names
-)
+// maxResolverPlaces is how many places a warning names.
+const maxResolverPlaces = 3
 
 // warnOfDockerResolver warns of each service that uses Docker's resolver and will not have it.
 func (a *applier) warnOfDockerResolver(file specFile, specs []appspec.Spec) {
@@ -98,91 +88,19 @@ func resolverInSettings(spec appspec.Spec) (places []string) {
 	return places
 }
 
-// resolverSearch collects the lines that have the address, by the paths of their files in the container.
-type resolverSearch struct{ places []string }
+// resolverInFiles returns the first line of each mounted file that has the address and is no comment.
+func resolverInFiles(spec appspec.Spec, binds compose.Binds) (places []string) {
+	visitMountedFiles(spec, binds, func(f mountedFile) {
+		if !bytes.Contains(f.content, []byte(dockerResolver)) {
+			return
+		}
 
-// resolverInFiles searches all that a service mounts from this machine.
-func resolverInFiles(spec appspec.Spec, binds compose.Binds) []string {
-	var search resolverSearch
-	for _, f := range spec.Files {
-		content, _ := f.Bytes() // the spec is valid
-		search.addFile(f.Target, bytes.NewReader(content))
-	}
-
-	for _, b := range spec.Bundles {
-		search.addBundle(b.Target, binds.Bundles[b.Digest])
-	}
-
-	for _, dir := range binds.Imports {
-		for _, v := range spec.Volumes {
-			if v.Name == dir.Volume || v.Name == spec.Separated.Volumes[dir.Volume] {
-				search.addLocalPath(v.Target, dir.Path)
+		for i, line := range strings.Split(string(f.content), "\n") {
+			if dockerResolverRE.MatchString(commentRE.ReplaceAllString(line, "")) {
+				places = append(places, fmt.Sprintf("%s:%d", f.path, i+1))
+				return
 			}
 		}
-	}
-
-	for _, m := range spec.Mounts { // the path is a node's, which is often this machine
-		search.addLocalPath(m.Target, m.Source)
-	}
-
-	return search.places
-}
-
-// addFile records the first line of a text file that has the address and is no comment.
-func (s *resolverSearch) addFile(target string, r io.Reader) {
-	content, _ := io.ReadAll(io.LimitReader(r, maxResolverFileSize)) // a warning does not justify an error
-	if !bytes.Contains(content, []byte(dockerResolver)) || bytes.IndexByte(content, 0) >= 0 {
-		return
-	}
-
-	for i, line := range strings.Split(string(content), "\n") {
-		if dockerResolverRE.MatchString(commentRE.ReplaceAllString(line, "")) {
-			s.places = append(s.places, fmt.Sprintf("%s:%d", target, i+1))
-			return
-		}
-	}
-}
-
-func (s *resolverSearch) addBundle(target string, archive []byte) {
-	r := tar.NewReader(bytes.NewReader(archive))
-	for {
-		header, err := r.Next()
-		if err != nil {
-			return
-		}
-
-		_, name, _ := strings.Cut(header.Name, "/") // the first element stands for the mount itself
-		s.addFile(path.Join(target, name), r)
-	}
-}
-
-// addLocalPath searches a file, or the first entries of a directory. What cannot be read is left out.
-func (s *resolverSearch) addLocalPath(target, source string) {
-	root, err := filepath.EvalSymlinks(source)
-	if err != nil {
-		return
-	}
-
-	entries := 0
-	_ = filepath.WalkDir(root, func(file string, e fs.DirEntry, err error) error {
-		entries++
-		if entries > maxResolverEntries {
-			return filepath.SkipAll
-		}
-		if err != nil || !isSmallFile(e) {
-			return nil
-		}
-
-		if f, err := os.Open(file); err == nil {
-			defer f.Close()
-			s.addFile(path.Join(target, strings.TrimPrefix(file, root)), f)
-		}
-		return nil
 	})
-}
-
-// isSmallFile is false for the files of /proc, which have no size and whose reading may block.
-func isSmallFile(e fs.DirEntry) bool {
-	info, err := e.Info()
-	return err == nil && info.Mode().IsRegular() && info.Size() > 0 && info.Size() <= maxResolverFileSize
+	return places
 }

@@ -111,6 +111,9 @@ func (a *applier) applyInput(input compose.Input) error {
 	if err := a.checkHealthPaths(specs); err != nil {
 		return err
 	}
+	if err := a.checkAddressRules(file, specs); err != nil {
+		return err
+	}
 
 	volumes, err := a.check(file, specs)
 	if err != nil {
