@@ -296,7 +296,8 @@ func TestProjectsShareThePortsOfTheNodes(t *testing.T) {
 	if _, err := l.ProposeHere(t.Context(), fsm.SetLevel{Level: fsm.NewestLevel, Seen: 1 << 20}); err != nil {
 		t.Fatal(err)
 	}
-	clitest.WriteTestFile(t, "blog.yaml", "name: blog\nservices: {web: {image: x, ports: ['8080:80'], depends_on: [db]}, db: {image: x, ports: ['5432']}}")
+	clitest.WriteTestFile(t, "blog.yaml", "name: blog\nservices: "+
+		"{web: {image: x, ports: ['80:80', '8080:80'], depends_on: [db]}, db: {image: x, ports: ['5432']}}")
 	clitest.WriteTestFile(t, "shop.yaml", "name: shop\nservices: {web: {image: x, ports: ['8081:80'], depends_on: [db]}, db: {image: x, ports: ['5432']}}")
 	clitest.WriteTestFile(t, "wiki.yaml", "name: wiki\nservices: {wiki: {image: x, ports: ['3000:3000']}}")
 	clitest.WriteTestFile(t, "same.yaml", "name: same\nservices: {web: {image: x, ports: ['8080:80']}}")

@@ -50,8 +50,6 @@ type specFile struct {
 	origins       map[string]compose.Origin
 
 	builds []compose.Build
-	// unaskedPort80 is the new service that gets port 80 although its file does not ask for it.
-	unaskedPort80 string
 }
 
 // ownsVolume reports whether a volume belongs to the file's project alone.
@@ -79,23 +77,16 @@ func (a *applier) convert(in compose.Input) (file specFile, specs []appspec.Spec
 		return file, nil, err
 	}
 
-	convertAgain := func() {
-		if file, err = a.parseForCluster(in); err == nil {
-			specs, err = a.nameSpecs(file, neverPrompt)
-		}
-	}
-
 	adoptedByFlag := a.clash.adopt
 	specs, err = a.nameSpecs(file, promptIfPossible)
 	if errors.Is(err, errProjectAdopted) {
 		return a.convert(in)
 	}
 	if err == nil && a.clash.adopt && !adoptedByFlag && specs[0].Source.Compose {
-		convertAgain() // the services that were adopted at the prompt are running, which changes their conversion
-	}
-	if err == nil && a.declinesPort80(file) {
-		in.DeclinePort80 = true
-		convertAgain()
+		// The services that were adopted at the prompt are running, which changes their conversion.
+		if file, err = a.parseForCluster(in); err == nil {
+			specs, err = a.nameSpecs(file, neverPrompt)
+		}
 	}
 	if err == nil {
 		specs, err = a.selectServices(&file, specs)
@@ -105,17 +96,6 @@ func (a *applier) convert(in compose.Input) (file specFile, specs []appspec.Spec
 	}
 
 	return file, specs, err
-}
-
-// declinesPort80 asks in a terminal whether a new service may have port 80, which its file does not
-// ask for. Scripts go on, as they always have.
-func (a *applier) declinesPort80(file specFile) bool {
-	if file.unaskedPort80 == "" || !a.canPrompt() {
-		return false
-	}
-	question := fmt.Sprintf("The file does not ask for port 80. Open it on every node for service %s? "+
-		"Otherwise only the file's ports are published.", file.unaskedPort80)
-	return a.askToConfirm(question) != nil && a.ctx.Err() == nil
 }
 
 // parseForCluster connects, and parses files for that cluster. Faults of the files are
@@ -229,7 +209,7 @@ func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]appspec.Sp
 	}
 
 	return specFile{specs: p.Specs, skipped: p.Skipped, ownVolumes: p.OwnVolumes, anonymous: p.Anonymous, binds: p.Binds, builds: p.Builds,
-		externalVolumes: p.ExternalVolumes, skippedNames: p.SkippedNames, unaskedPort80: p.UnaskedPort80,
+		externalVolumes: p.ExternalVolumes, skippedNames: p.SkippedNames,
 		named: p.Named, needed: p.Needed,
 		dir: p.Dir, origins: p.Origins, origin: p.Origin, volumeOrigins: p.VolumeOrigins, running: running}, nil
 }

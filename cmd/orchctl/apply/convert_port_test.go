@@ -14,29 +14,19 @@ func port80Owner(l *clitest.FakeLeader) string {
 	return l.View().RouteOwners()[appspec.NormalRoute("", "/")]
 }
 
-func TestUnaskedPort80IsPlannedAndAsked(t *testing.T) {
-	for name, c := range map[string]struct{ answer, flag, owner string }{
-		"script": {owner: "web"},
-		"--yes":  {"n\n", "--yes", "web"},
-		"yes":    {"y\n", "", "web"},
-		"no":     {"n\n", "", ""},
-	} {
-		t.Run(name, func(t *testing.T) {
-			l := clitest.ServeImageVolumes(t, fsm.NewestLevel)
-			if c.answer != "" {
-				if _, err := clitest.OpenPseudoTerminal(t).WriteString(c.answer); err != nil {
-					t.Fatal(err)
-				}
-			}
-			clitest.WriteTestFile(t, "compose.yaml", "services: {web: {image: plain, ports: ['3000:3000']}}\n")
-			out := clitest.MustRun(t, strings.Fields("apply "+c.flag)...)
-			if port80Owner(l) != c.owner || strings.Contains(out, "\n  port 80:") != (c.owner != "") || l.View().PortOwner(3000) != "web" {
-				t.Errorf("port 80 belongs to %q, want %q and a line in the plan if it is opened:\n%s", port80Owner(l), c.owner, out)
-			}
-			if out := clitest.MustRun(t, "apply"); port80Owner(l) != c.owner || !strings.Contains(out, "nothing changes") {
-				t.Errorf("after a second apply, port 80 belongs to %q, want %q:\n%s", port80Owner(l), c.owner, out)
-			}
-		})
+func TestPort80IsClosedUntilTheFileAsksForIt(t *testing.T) {
+	l := clitest.ServeImageVolumes(t, fsm.NewestLevel)
+	clitest.WriteTestFile(t, "compose.yaml", "services: {web: {image: plain, ports: ['3000:3000']}}\n")
+	clitest.WantOutput(t, "apply --yes", `not served on port 80: to serve it there, add "80:3000" to ports`)
+	clitest.WantOutput(t, "apply", "nothing changes")
+	if port80Owner(l) != "" || l.View().PortOwner(3000) != "web" {
+		t.Errorf("port 80 belongs to %q, want only port 3000 to be open", port80Owner(l))
+	}
+
+	clitest.WriteTestFile(t, "compose.yaml", "services: {web: {image: plain, ports: ['3000:3000', '80:3000']}}\n")
+	clitest.MustRun(t, "apply", "--yes")
+	if port80Owner(l) != "web" || l.View().PortOwner(3000) != "web" {
+		t.Errorf("after the advice, port 80 belongs to %q, want web on both ports", port80Owner(l))
 	}
 }
 
@@ -52,7 +42,8 @@ func TestAdviceFreesPort80(t *testing.T) {
 					_, err := clitest.Run(t, "apply", "--yes")
 					return err
 				}
-				if err := apply("shop", holder+"}\n"); err != nil {
+				// This stores what 1.0.0 did, which gave port 80 unasked.
+				if err := apply("shop", holder+", x-orch: {private: false}}\n"); err != nil {
 					t.Fatal(err)
 				}
 				applySite := func(extension string) error {

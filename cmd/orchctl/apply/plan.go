@@ -27,8 +27,6 @@ type Result struct {
 	Build string `json:"build,omitempty"`
 	// After are the migrations that the update waits for.
 	After []fsm.Migration `json:"after,omitempty"`
-	// UnaskedPort80 is set for a new service that gets port 80 although its file does not ask for it.
-	UnaskedPort80 bool `json:"unasked_port_80,omitempty"`
 	// NotInFile has, in the first plan, the project's services that are not in the file and not pruned.
 	NotInFile []string `json:"not_in_file,omitempty"`
 	// OtherWriters warns of each service outside the file whose volume this one begins to write to.
@@ -203,8 +201,7 @@ func addNotes(plans []Result, specs []appspec.Spec, file specFile, unbuilt image
 		}
 
 		plans[i].addLostWrites(file, spec)
-		plans[i].CodedNotes = nil // they would lack what is added to Note
-		plans[i].UnaskedPort80 = file.unaskedPort80 != "" && servesPort80(spec)
+		plans[i].CodedNotes = nil                                         // they would lack what is added to Note
 		if len(spec.Volumes) > 0 && compose.IsStatefulImage(spec.Image) { // a second container would damage its data
 			plans[i].AvoidPause = ""
 		}

@@ -95,11 +95,6 @@ func (p planPrinter) print() {
 	}
 
 	p.printChanges()
-	if p.UnaskedPort80 {
-		p.detail("port 80", "opened on every node, although the file does not ask for it; "+
-			"to keep it closed, set x-orch: {routes: []}")
-	}
-
 	p.printNotes()
 	if p.ImageUnchecked {
 		p.detail("warning", "the node could not check for a new image, so the service keeps the one that it has")

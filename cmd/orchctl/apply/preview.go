@@ -71,7 +71,7 @@ func PreviewCommand(session *cli.Session) *cobra.Command {
 			progress := *session
 			progress.Stdout, progress.Output = session.Stderr, "table"
 			preview.Name, o.startEmpty = args[0], !o.importData
-			o.source.input.Preview, o.source.input.DeclinePort80 = true, true
+			o.source.input.Preview = true
 
 			a, input, err := o.newApplier(cmd, &progress)
 			if err != nil {

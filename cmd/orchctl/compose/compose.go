@@ -39,8 +39,6 @@ type Project struct {
 	SkippedNames map[string][]string
 	// Chosen describes how each service is exposed, in the order of Specs. With Needed, it has only those.
 	Chosen []string
-	// UnaskedPort80 is the new service that gets port 80 although the file does not ask for it, if any.
-	UnaskedPort80 string
 	// Notes lists the ignored settings, with file and line. Notes with the same text are one entry.
 	Notes []string
 	// Warnings are the Notes that may say why an edit of the file changes nothing.
@@ -105,8 +103,6 @@ type Input struct {
 	ForRun bool
 	// Build builds images that could be pulled, too. NoBuild builds none, so sources may be absent.
 	Build, NoBuild bool
-	// DeclinePort80 gives port 80 to no new service that does not ask for it.
-	DeclinePort80 bool
 	// Preview converts the files for a preview, which reads .env only if EnvFiles names it.
 	Preview bool
 	// TasksWithoutEntrypoint names the services whose before and jobs have no entrypoint in the preview's parent.
@@ -154,9 +150,8 @@ type converter struct {
 	defaultBackup     *appspec.Backup
 	defaultBackupUsed bool
 
-	network       networkPlan
-	unaskedPort80 string
-	secrets       []string // see secretValues
+	network networkPlan
+	secrets []string // see secretValues
 
 	input     Input
 	selection selection
@@ -236,7 +231,7 @@ func (cr *converter) convertFiles(ctx context.Context, readCluster func([]appspe
 		}
 	}
 
-	out.Anonymous, out.UnaskedPort80 = cr.anonymous, cr.unaskedPort80
+	out.Anonymous = cr.anonymous
 	out.Binds = cr.binds.Binds
 	out.Builds = cr.builds
 	cr.checkProjectKeys()

@@ -12,7 +12,7 @@ import (
 )
 
 // assignRoot gives the route / to the service that asks for port 80, or that already has it.
-// Otherwise a new service may get it.
+// Release 1.0.0 gave it to a file's only site unasked, and that site's visitors depend on it.
 func (a portAssigner) assignRoot() {
 	var candidates []*serviceNetwork
 	for _, n := range a.network {
@@ -43,7 +43,7 @@ func (a portAssigner) assignRoot() {
 	case holder >= 0:
 		a.keepRoot(candidates[holder])
 	case len(candidates) == 1:
-		a.offerRoot(candidates[0])
+		a.explainClosedRoot(candidates[0])
 	}
 }
 
@@ -56,30 +56,24 @@ func (a portAssigner) keepRoot(n *serviceNetwork) {
 	}
 }
 
-// offerRoot gives port 80 to a new service if it is plainly the file's site.
-func (a portAssigner) offerRoot(n *serviceNetwork) {
-	hasRival := slices.ContainsFunc(a.network, func(o *serviceNetwork) bool { return o != n && o.isWebService() })
-	switch owner := a.cluster.RootOwner; {
-	case n.running.Name != "" || hasRival || n.isAdminTool() || statefulImages.has(n.Image):
-	case owner != "" && !slices.ContainsFunc(a.network, func(n *serviceNetwork) bool { return servesRoot(n.running) }):
-		a.addNote(fmt.Sprintf("not served on port 80 as well, because the cluster's service %s has it; to share that port, set x-orch: {hosts: [NAME]}", owner),
-			n.main.at...)
-	case !a.input.DeclinePort80:
-		n.root, a.unaskedPort80 = true, n.name
+// explainClosedRoot tells the user of a new site what to write for port 80.
+func (a portAssigner) explainClosedRoot(n *serviceNetwork) {
+	isDeployed := !a.input.Preview && !a.input.ForRun
+	isNewSite := n.running.Name == "" && !n.isAdminTool() && !statefulImages.has(n.Image)
+	if !isDeployed || !isNewSite {
+		return
 	}
+
+	advice := fmt.Sprintf(`to serve it there, add "80:%d" to ports`, n.port)
+	isFreedByFile := slices.ContainsFunc(a.network, func(o *serviceNetwork) bool { return servesRoot(o.running) })
+	if owner := a.cluster.RootOwner; owner != "" && !isFreedByFile {
+		advice = fmt.Sprintf("the service %s has it; to share it, set x-orch: {hosts: [NAME]}", owner)
+	}
+	a.explain("not served on port 80: "+advice, n.main.at...)
 }
 
 func servesRoot(s appspec.Spec) bool {
 	return s.Public() && len(s.Hosts) == 0 && slices.Contains(s.Routes, "/")
-}
-
-// isWebService reports whether a browser is meant to reach a service, on any address.
-func (n *serviceNetwork) isWebService() bool {
-	if n.extension["private"] == true {
-		return false
-	}
-	publishesHTTP := n.main != nil && n.protocol != appspec.TCP
-	return n.routed() || publishesHTTP || slices.ContainsFunc(n.mappings, n.looksLikeWeb)
 }
 
 // looksLikeWeb reports whether a port probably serves a site, even if it is proxied as plain TCP.

@@ -7,54 +7,59 @@ import (
 	"orch/fsm/appspec"
 )
 
-func TestWhoGetsPort80Unasked(t *testing.T) {
-	const site = "a: {image: x, ports: ['8080:8080']}"
-	for services, want := range map[string]string{
-		site:                                     "a",
-		"a: {image: badminton, ports: ['3000']}": "a",
-		site + "|b: {image: postgres, ports: ['5432:5432']}":                                "a",
-		site + "|b: {image: minio/minio, ports: ['9000:9000']}":                             "a",
-		site + "|b: {image: x, expose: [3000]}":                                             "a",
-		site + "|b: {image: x, ports: ['127.0.0.1:3000:3000']}":                             "",
-		site + "|b: {image: x, ports: ['3000']}":                                            "",
-		site + "|b: {image: ghost, ports: ['2368:2368']}":                                   "",
-		site + "|b: {image: x, ports: ['443:443']}":                                         "",
-		site + "|b: {image: x, ports: ['81:7777'], environment: [URL=http://localhost:81]}": "",
-		site + "|b: {image: x, x-orch: {hosts: [b.example]}}":                               "",
-		"adminer: {image: x, ports: ['8080:8080']}":                                         "",
-		"Mongo_Express: {build: ., image: x, ports: ['8081:8081']}":                         "",
-		"a: {image: 'mirror.example/dpage/pgadmin4:8', ports: ['5050:80']}":                 "",
-		"a: {image: phpmyadmin, ports: ['80']}":                                             "",
-		"a: {image: axllent/mailpit, ports: ['8025:8025', '1025:1025']}":                    "",
-		"a: {image: influxdb, ports: ['8086:8086']}":                                        "",
-		"a: {image: x, ports: ['5000:5000'], environment: [FLASK_DEBUG=1]}":                 "",
-		"a: {image: x, ports: ['5000:5000'], environment: [FLASK_DEBUG=0]}":                 "a",
-		"a: {image: x, ports: ['5000:5000'], command: flask --app shop run --debug}":        "",
+// withPort80 returns a site as releases up to 1.0.0 stored it, which gave it port 80 unasked.
+func withPort80(site string) string {
+	return strings.TrimSuffix(site, "}") + ", x-orch: {private: false}}"
+}
+
+func TestPort80IsNeverGivenUnasked(t *testing.T) {
+	const site = "a: {image: x, ports: ['8080:3000']}"
+	for services, advice := range map[string]string{
+		site:                             `add "80:3000" to ports`,
+		"a: {image: x, ports: ['3000']}": `add "80:3000" to ports`,
+		"a: {image: x, ports: ['80']}":   `add "80:80" to ports`,
+		site + "|b: {image: postgres, ports: ['5432:5432']}": `add "80:3000" to ports`,
+
+		site + "|b: {image: x, ports: ['3000']}":                            "",
+		"a: {image: x, ports: ['127.0.0.1:3000:3000']}":                     "",
+		"adminer: {image: x, ports: ['8080:8080']}":                         "",
+		"Mongo_Express: {build: ., image: x, ports: ['8081:8081']}":         "",
+		"a: {image: 'mirror.example/dpage/pgadmin4:8', ports: ['5050:80']}": "",
+		"a: {image: influxdb, ports: ['8086:8086']}":                        "",
+		"a: {image: x, ports: ['5000:5000'], environment: [FLASK_DEBUG=1]}": "",
+		"a: {image: x, ports: ['5000:5000'], command: flask run --debug}":   "",
 	} {
 		p := mustConvertServices(t, Cluster{}, strings.Split(services, "|")...)
-		if got := runningCluster(p, appspec.ComposeLevel).RootOwner; got != want || p.UnaskedPort80 != want {
-			t.Errorf("%s: port 80 goes to %q and is reported for %q, want %q", services, got, p.UnaskedPort80, want)
+		if owner := runningCluster(p, appspec.ComposeLevel).RootOwner; owner != "" {
+			t.Errorf("%s: port 80 goes to %q, want it closed", services, owner)
 		}
-	}
-	if p := mustConvertServices(t, Cluster{}, "a: {image: adminer, ports: ['80:8080']}"); exposures(p) != "a=http/8080 /" || p.UnaskedPort80 != "" {
-		t.Errorf("an admin tool that asks: %s, reported for %q; want port 80 without a report", exposures(p), p.UnaskedPort80)
+
+		notes := strings.Join(p.Notes, "\n")
+		if !strings.Contains(notes, advice) || strings.Contains(notes, "port 80") != (advice != "") {
+			t.Errorf("%s: notes = %q, want the advice %q", services, notes, advice)
+		}
 	}
 }
 
-func TestPort80AtALaterApply(t *testing.T) {
-	const a, b = "a: {image: x, ports: ['8081:80']}", "b: {image: x, ports: ['8082:80']}"
+func TestRunningSiteKeepsPort80(t *testing.T) {
+	const site = "a: {image: x, ports: ['8081:80']}"
 	for _, c := range []struct{ first, second, want, note string }{
-		{a + "|" + b, a, "a=http/80 8081:80", ""},
-		{"a: {image: x}", a, "a=http/80 8081:80", ""},
-		{a, a, "a=http/80 / 8081:80", ""},
-		{a, "a: {image: adminer, ports: ['8081:80']}", "a=http/80 / 8081:80", "routes: []"},
-		{"a: {image: x, ports: ['80:80']}", a, "a=http/80 / 8081:80", "routes: []"},
+		{site, site, "a=http/80 / 8081:80", ""},
+		{"a: {image: x, ports: ['3000']}", "a: {image: x, ports: ['3000']}", "a=http/3000 /", ""},
+		{site, "a: {image: adminer, ports: ['8081:80']}", "a=http/80 / 8081:80", "routes: []"},
+		{"a: {image: x, ports: ['80:80']}", site, "a=http/80 / 8081:80", "routes: []"},
+		{site, "a: {image: x, ports: ['8081:80'], x-orch: {routes: []}}", "a=http/80 8081:80", ""},
 	} {
-		cluster := runningCluster(mustConvertServices(t, Cluster{}, strings.Split(c.first, "|")...),
-			appspec.ComposeLevel)
-		p := mustConvertServices(t, cluster, c.second)
-		if notes := strings.Join(p.Notes, "\n"); exposures(p) != c.want || p.UnaskedPort80 != "" || !strings.Contains(notes, c.note) || c.note == "" && notes != "" {
-			t.Errorf("%+v: got %s, reported for %q, with notes %q", c, exposures(p), p.UnaskedPort80, notes)
+		stored := mustConvertServices(t, Cluster{}, withPort80(c.first))
+		p := mustConvertServices(t, runningCluster(stored, appspec.ComposeLevel), c.second)
+		notes := strings.Join(p.Notes, "\n")
+		if exposures(p) != c.want || !strings.Contains(notes, c.note) || (notes == "") != (c.note == "") {
+			t.Errorf("%+v: got %s, with notes %q", c, exposures(p), notes)
+		}
+
+		again := mustConvertServices(t, runningCluster(p, appspec.ComposeLevel), c.second)
+		if exposures(again) != c.want {
+			t.Errorf("%+v: got %s at the next apply", c, exposures(again))
 		}
 	}
 }

@@ -66,17 +66,17 @@ func exposures(p Project) string {
 
 func TestPublishedPortsStayWhereTheFileSays(t *testing.T) {
 	for services, want := range map[string]string{
-		"a: {image: x, ports: ['3000:3000', '222:22']}":                                                                         "a=http/3000 / 3000:3000 222:22",
+		"a: {image: x, ports: ['3000:3000', '222:22']}":                                                                         "a=http/3000 3000:3000 222:22",
 		"a: {image: x, ports: ['80:1234']}":                                                                                     "a=http/1234 /",
-		"a: {image: x, ports: ['0.0.0.0:8080:80', '[::]:8080:80']}":                                                             "a=http/80 / 8080:80",
+		"a: {image: x, ports: ['0.0.0.0:8080:80', '[::]:8080:80']}":                                                             "a=http/80 8080:80",
 		"a: {image: x, ports: ['127.0.0.1:3100:8080', '[::1]:3100:8080']}":                                                      "a=http/8080 127.0.0.1:3100:8080",
 		"a: {image: x, ports: ['7000-7002:7100-7102']}":                                                                         "a=tcp/7100 public_port:7000 7001:7101 7002:7102",
 		"a: {image: x, ports: ['8000:5432']}":                                                                                   "a=tcp/5432 8000:5432",
 		"a: {image: x, ports: ['443:443', '80:80']}":                                                                            "a=http/80 / 443:443",
 		"a: {image: x, ports: ['443:443']}":                                                                                     "a=tcp/443 443:443",
-		"a: {image: x, ports: ['80']}":                                                                                          "a=http/80 /",
+		"a: {image: x, ports: ['80']}":                                                                                          "a=http/80 30000:80",
 		"a: {image: x, ports: ['5432']}":                                                                                        "a=tcp/5432 public_port:5432",
-		"a: {image: x, ports: ['9100-9105:3000']}":                                                                              "a=http/3000 / 9100:3000",
+		"a: {image: x, ports: ['9100-9105:3000']}":                                                                              "a=http/3000 9100:3000",
 		"a: {image: x, ports: ['80']}|b: {image: x, ports: ['0:80']}":                                                           "a=http/80 30000:80, b=http/80 30001:80",
 		"a: {image: x, ports: ['3000']}|b: {image: x, ports: ['3000:3000']}":                                                    "a=http/3000 30000:3000, b=http/3000 3000:3000",
 		"a: {image: x, ports: ['3001:8080']}|b: {image: x, ports: ['80:8080']}":                                                 "a=http/8080 3001:8080, b=http/8080 /",
@@ -173,7 +173,7 @@ func TestNetworkingNotes(t *testing.T) {
 
 func TestPort80StaysWithItsOwner(t *testing.T) {
 	const a, b = "a: {image: x, ports: ['8081:80']}", "b: {image: x, ports: ['8082:80']}"
-	cluster := runningCluster(mustConvertServices(t, Cluster{}, b), appspec.ComposeLevel)
+	cluster := runningCluster(mustConvertServices(t, Cluster{}, withPort80(b)), appspec.ComposeLevel)
 	if got, want := exposures(mustConvertServices(t, cluster, a, b)), "a=http/80 8081:80, b=http/80 / 8082:80"; got != want {
 		t.Errorf("with a second web service: got %s, want %s", got, want)
 	}
@@ -208,7 +208,11 @@ func TestEarlierServicesKeepTheirAddressesAndContainers(t *testing.T) {
 		"a_b: {image: x, x-orch: {name: ab}}":                                            {"ab=http/8000", "ab=http/8000"},
 	} {
 		lines := strings.Split(services, "|")
-		before := mustConvertServices(t, Cluster{Level: appspec.ComposeLevel - 1}, lines...)
+		stored := lines
+		if strings.HasSuffix(want[0], " /") {
+			stored = []string{withPort80(services)}
+		}
+		before := mustConvertServices(t, Cluster{Level: appspec.ComposeLevel - 1}, stored...)
 		after := mustConvertServices(t, runningCluster(before, appspec.ComposeLevel-1), lines...)
 		if got := [2]string{exposures(before), exposures(after)}; got != want {
 			t.Errorf("%s: before and after the upgrade: got %q, want %q", services, got, want)

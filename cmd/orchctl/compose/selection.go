@@ -178,9 +178,6 @@ func (cr *converter) describeSelection(p *Project) {
 		}
 	}
 	p.Chosen = chosen
-	if !slices.Contains(p.Needed, p.UnaskedPort80) {
-		p.UnaskedPort80 = ""
-	}
 
 	cr.notes = slices.DeleteFunc(cr.notes, func(n note) bool { return cr.selection.excludes(n.service) })
 	if omitted := cr.selection.omitted; len(omitted) > 0 {

@@ -43,9 +43,6 @@ func TestWordPress(t *testing.T) {
 	for _, site := range sites {
 		site.verify(c.Nodes...)
 	}
-	onPort80 := *sites[0]
-	onPort80.port = "80"
-	onPort80.verify(c.Nodes...)
 	for _, service := range []string{"db", "wordpress", "shop-db"} {
 		if spec := c.ctl("get", service); strings.Contains(spec, "-db-pass") {
 			t.Errorf("orchctl get %s shows the password:\n%s", service, spec)
