@@ -95,7 +95,12 @@ func TestCIWorkflow(t *testing.T) {
 		t.Fatal(err)
 	}
 	shell(root, ciFixture, "ORCHCTL="+filepath.Join(binaries.Dir, "orchctl"), "IMAGE="+image, "CACHE_FILE="+blocks[2][1])
-	shell(root+"/app", "set -o pipefail\n"+blocks[0][1], "PATH="+binaries.Dir+":"+path, "ORCH_ADDR="+c.Nodes[0].Socket)
+	prepared := shell(root+"/app", "set -o pipefail\n"+blocks[0][1],
+		"PATH="+binaries.Dir+":"+path, "ORCH_ADDR="+c.Nodes[0].Socket)
+	login := regexp.MustCompile(`Password: (\w+)`).FindStringSubmatch(prepared)
+	if login == nil {
+		t.Fatalf("no password for previews in\n%s", prepared)
+	}
 	github := httptest.NewServer(http.StripPrefix("/owner/orch/releases/latest/download", http.FileServer(http.Dir(root+"/release"))))
 	defer github.Close()
 
@@ -127,9 +132,12 @@ func TestCIWorkflow(t *testing.T) {
 		}
 		return out
 	}
-	get := func(host string) string {
+	get := func(host, password string) string {
 		request, _ := http.NewRequestWithContext(ctx, http.MethodGet, c.Nodes[0].URL("/"), nil)
 		request.Host = host
+		if password != "" {
+			request.SetBasicAuth("preview", password)
+		}
 		response, err := http.DefaultClient.Do(request)
 		if err != nil {
 			t.Fatal(err)
@@ -144,11 +152,16 @@ func TestCIWorkflow(t *testing.T) {
 	if out := runJob("opened", "preview", root+"/app"); !regexp.MustCompile(`gh pr comment 12 --body Preview: https?://` + host).MatchString(out) {
 		t.Errorf("no comment with the URL in\n%s", out)
 	}
-	if production, preview := get("shop.example.com"), get(host); production != "200 production" || preview != "200 preview" {
+	if stranger := get(host, ""); !strings.HasPrefix(stranger, "401") {
+		t.Errorf("without the password, the preview serves %q, want status 401", stranger)
+	}
+	production, preview := get("shop.example.com", ""), get(host, login[1])
+	if production != "200 production" || preview != "200 preview" {
 		t.Errorf("production serves %q and the preview %q, want the variable of each", production, preview)
 	}
 	runJob("closed", "preview", t.TempDir())
-	if production, preview := get("shop.example.com"), get(host); production != "200 production" || !strings.HasPrefix(preview, "404") {
+	production, preview = get("shop.example.com", ""), get(host, login[1])
+	if production != "200 production" || !strings.HasPrefix(preview, "404") {
 		t.Errorf("after the removal, production serves %q and the preview %q", production, preview)
 	}
 

@@ -64,7 +64,7 @@ func (d projectDashboard) deployProjects() {
 	d.must(os.WriteFile(password, []byte(testutil.ResticPassword), 0o600))
 	d.ctl("backup", "init", repository, "--password-file", password)
 
-	d.ctl("project", "create", "wiki", "--preview-domain", "test")
+	d.ctl("project", "create", "wiki", "--preview-domain", "test", "--preview-auth", "none")
 	d.ctl("preview", "up", "pr-1", "-f", d.commitSite("wiki"))
 	d.ctl("apply", "--yes", "-f", d.commitSite("blog"), "--wait", "5m")
 	d.ctl("down", "-p", "blog", "--yes")

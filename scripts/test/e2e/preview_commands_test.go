@@ -31,7 +31,8 @@ volumes: {data: {name: notes}}
 func TestPreviewsLeaveNothingBehind(t *testing.T) {
 	runParallel(t)
 	c := newVolumeCluster(t, 1, testdataImage(t, "notes"))
-	c.ctl("project", "create", "shop", "--preview-domain", "test", "--max-previews", "2")
+	c.ctl("project", "create", "shop", "--preview-domain", "test", "--preview-auth", "none",
+		"--max-previews", "2")
 	c.ctl("project", "create", "shop-taken")
 	ci := grantAndLogIn(t, c.ctx, c.via, "ci", "deploy", "--previews-of", "shop")
 	write := func(name, content string) {

@@ -38,7 +38,8 @@ volumes: {data: {}}
 func newPreviewBenchmark(t *testing.T, image string) (c *cluster, file string) {
 	c = newVolumeCluster(t, 1, image)
 	file = c.previewFile(strings.Replace(benchmarkFile, `ports: ["127.0.0.1:PORT:8000"]`, "expose: [8000]", 1))
-	c.ctl("project", "create", "shop", "--preview-domain", "test", "--max-previews", "100", "--sleep-after", "5s")
+	c.ctl("project", "create", "shop", "--preview-domain", "test", "--preview-auth", "none",
+		"--max-previews", "100", "--sleep-after", "5s")
 	c.ctl("apply", "--yes", "--wait", "0", "-p", "shop", "-f", file)
 	return c, file
 }

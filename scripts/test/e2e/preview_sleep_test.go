@@ -60,7 +60,7 @@ func TestPreviewSleepsAndWakesWithoutItsLeader(t *testing.T) {
 	runParallel(t)
 	useRaceDetector(t)
 	c := newVolumeCluster(t, 3, testdataImage(t, "notes"))
-	c.ctl("project", "create", "shop", "--preview-domain", "test")
+	c.ctl("project", "create", "shop", "--preview-domain", "test", "--preview-auth", "none")
 	c.ctl("preview", "up", "a", "-p", "shop", "-f", c.previewFile(sleepingFile))
 	c.ctl("stop", "worker", "-p", "shop-a")
 	c.ctl("project", "set", "shop", "--sleep-after", "5s")

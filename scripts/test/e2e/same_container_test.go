@@ -117,7 +117,7 @@ func TestSleepingPreviewKeepsItsContainersUnlessTheyCannotStart(t *testing.T) {
 	runParallel(t)
 	c := newVolumeCluster(t, 1, busyboxImage(t))
 	file := c.writeCountingProject(strings.Replace(countingFile, "services:\n", "services:\n"+pidFileService, 1))
-	c.ctl("project", "create", "shop", "--preview-domain", "test")
+	c.ctl("project", "create", "shop", "--preview-domain", "test", "--preview-auth", "none")
 	c.ctl("preview", "up", "a", "-p", "shop", "-f", file)
 	c.awaitRun("shop-a-web", 1)
 	c.awaitHealthy("shop-a-rails", 1)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -17,6 +18,8 @@ import (
 // mirrorHost is the registry that stands in for Docker Hub.
 const mirrorHost = "n4"
 
+var previewLoginRE = regexp.MustCompile(`User: preview\s+Password: (\w+)`)
+
 var errOtherOutput = errors.New("the page shows another output")
 
 // tutorialRun is the reader's laptop and three machines.
@@ -24,6 +27,8 @@ type tutorialRun struct {
 	*bareScenario
 	// placeholders replaces what the reader has to fill in, and the services that the lab cannot reach.
 	placeholders *strings.Replacer
+	// previewPassword is what the reader has noted from an earlier command.
+	previewPassword string
 	// lost is the machine whose plug was pulled.
 	lost *machines.Machine
 }
@@ -125,11 +130,15 @@ func (s *tutorialRun) runStep(step tutorialStep) {
 
 // typeCommand keeps the directory and the variables for the next command.
 func (s *tutorialRun) typeCommand(step tutorialStep) error {
-	script := "set -a; source /tmp/shell\n" + s.placeholders.Replace(step.command) + "\n" + `{ export -p; echo "cd $PWD"; } >/tmp/shell`
+	command := strings.ReplaceAll(s.placeholders.Replace(step.command), "preview:PASSWORD", "preview:"+s.previewPassword)
+	script := "set -a; source /tmp/shell\n" + command + "\n" + `{ export -p; echo "cd $PWD"; } >/tmp/shell`
 	out, err := s.command(s.ctx, "client", script).CombinedOutput()
 	s.logProgress(fmt.Sprintf("$ %s\n%s", step.command, out))
 	if err != nil {
 		return fmt.Errorf("%s: %w", step.command, err)
+	}
+	if login := previewLoginRE.FindSubmatch(out); login != nil {
+		s.previewPassword = string(login[1])
 	}
 	if !showsOutput(step.output, string(out)) {
 		return fmt.Errorf("%s: %w:\n%s", step.command, errOtherOutput, strings.Join(step.output, "\n"))

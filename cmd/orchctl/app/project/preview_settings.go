@@ -20,6 +20,9 @@ import (
 	"orch/fsm/appspec"
 )
 
+// publicPreviews is the value of --preview-auth that admits everybody.
+const publicPreviews = "none"
+
 // previewFlags are the settings for previews that 'project create' and 'project set' take.
 type previewFlags struct {
 	fsm.PreviewSettings
@@ -31,7 +34,8 @@ func (f *previewFlags) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.Domain, "preview-domain", "", "Allow previews, on hosts below this domain ('' to allow none)")
 	flags.BoolVar(&f.Data, "preview-data", false, "Let previews start on a copy of the project's volumes; needs --preview-auth")
-	flags.StringSliceVar(&f.auth, "preview-auth", nil, "Address or prefix that may reach previews, or a user who needs a password; may be repeated, and with both kinds a client needs both ('' for everybody)")
+	flags.StringSliceVar(&f.auth, "preview-auth", nil, "Address or prefix that may reach previews, or a user who needs a password; "+
+		"may be repeated, and with both kinds a client needs both (none for everybody; default: a generated password)")
 	flags.StringVar(&f.passwordFile, "password-file", "", "File with the password of the user in --preview-auth (default: a prompt, or stdin)")
 	flags.BoolVar(&f.SharedDatabase, "preview-shared-database", false, "Let previews have the project's URL of a database outside the preview")
 	flags.IntVar(&f.Max, "max-previews", 0, fmt.Sprintf("Maximum number of previews (0 for the default, %d)", fsm.DefaultMaxPreviews))
@@ -45,6 +49,13 @@ func (a Commands) readPreviewSettings(cmd *cobra.Command, f previewFlags) (fsm.P
 	s.Domain = appspec.NormalHost(strings.TrimSpace(s.Domain))
 	s.Allow = []string{}
 	s.BasicAuth = map[string]string{}
+
+	if slices.Contains(f.auth, publicPreviews) {
+		if len(f.auth) > 1 || f.passwordFile != "" {
+			return s, errors.New("--preview-auth none makes previews public: give no address, user or password with it")
+		}
+		return s, nil
+	}
 
 	var users []string
 	for _, entry := range f.auth {
@@ -96,6 +107,8 @@ func printPreviewSettings(w io.Writer, list []api.ProjectInfo) {
 			"sleep after " + appspec.FormatDuration(s.IdleLimit())}
 		if auth := slices.Concat(s.Allow, slices.Sorted(maps.Keys(s.BasicAuth))); len(auth) > 0 {
 			parts = append(parts, "only for "+strings.Join(auth, ", "))
+		} else if s.Domain != "" {
+			parts = append(parts, "public")
 		}
 		if s.Data {
 			parts = append(parts, "may copy data")

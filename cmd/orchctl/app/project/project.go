@@ -162,20 +162,40 @@ cannot call it. Apply a file to it with 'orchctl apply -p NAME'.`,
 			}
 
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
-				unchanged, err := c.RunChange(ctx, func(ctx context.Context) error {
-					return c.CreateProject(ctx, api.NewProject{Name: args[0], ProjectSettings: settings})
-				})
-				if err != nil {
-					return err
-				}
-				return a.PrintState(unchanged, map[string]string{"created": args[0]},
-					"isolated project %s is ready; deploy to it with 'orchctl apply -p %[1]s'", args[0])
+				return a.createProject(ctx, cmd, c, api.NewProject{Name: args[0], ProjectSettings: settings})
 			})
 		},
 	}
 
 	flags.register(cmd)
 	return cmd
+}
+
+func (a Commands) createProject(ctx context.Context, cmd *cobra.Command, c *api.Client, p api.NewProject) error {
+	const ready = "isolated project %s is ready; deploy to it with 'orchctl apply -p %[1]s'%s"
+	result := map[string]string{"created": p.Name}
+
+	var login previewLogin
+	if needsDefaultLogin(cmd, p.Previews) {
+		stored, err := readProject(ctx, c, p.Name)
+		if err != nil {
+			return err
+		}
+		if wasCreatedWithLogin(stored, p.ProjectSettings) { // the cluster would take another password for a conflict
+			return a.PrintUnchanged(result, ready, p.Name, "")
+		}
+		if login, err = generateLogin(stored.Previews); err != nil {
+			return err
+		}
+		p.Previews.BasicAuth = login.hashes
+	}
+
+	unchanged, err := c.RunChange(ctx, func(ctx context.Context) error { return c.CreateProject(ctx, p) })
+	if err != nil {
+		return err
+	}
+
+	return a.PrintState(unchanged, login.addTo(result), ready, p.Name, login.describe(p.Name))
 }
 
 func (a Commands) setProjectCommand() *cobra.Command {
@@ -215,13 +235,22 @@ that are running keep their hosts and ports.`,
 			}
 
 			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
+				var login previewLogin
+				if needsDefaultLogin(cmd, settings.Previews) {
+					if login, err = addLoginToChange(ctx, c, args[0], &change.Previews); err != nil {
+						return err
+					}
+				}
+
 				unchanged, err := c.RunChange(ctx, func(ctx context.Context) error {
 					return c.SetProject(ctx, args[0], change)
 				})
 				if err != nil {
 					return err
 				}
-				return a.PrintState(unchanged, map[string]string{"set": args[0]}, "project %s is up to date; 'orchctl project ls' shows its settings", args[0])
+				return a.PrintState(unchanged, login.addTo(map[string]string{"set": args[0]}),
+					"project %s is up to date; 'orchctl project ls' shows its settings%s",
+					args[0], login.describe(args[0]))
 			})
 		},
 	}
