@@ -76,8 +76,8 @@ func (r *Runner) FileAccess(c Container) engine.FileAccess {
 
 func (r *Runner) locateMount(v *fsm.State, spec appspec.Spec, c Container, source string) string {
 	if rest, isFile := cutDir(source, r.cfg.FilesDir); isFile {
-		if isCertificateDir(source) { // its key is not replaced, and the project may no longer be allowed to have it
-			return ""
+		if isCertificateDir(source) && len(v.Trust.UsersOf(spec.Project)) > 0 {
+			return "" // its key is not replaced, and may be from before the project had scoped users
 		}
 		if c.IsKept() {
 			_, name, _ := strings.Cut(rest, "/")

@@ -221,3 +221,10 @@ func TestRehearsalCopiesAVolumeOrSaysWhyNot(t *testing.T) {
 		}
 	}
 }
+
+func TestClosedCopyGetsNoCertificate(t *testing.T) {
+	spec := appspec.Spec{Certificates: []appspec.CertificateMount{{Host: "mail.example", Target: "/etc/tls"}}}
+	if got := withoutOutsideEffects(spec).Certificates; len(got) > 0 {
+		t.Errorf("certificates of a rehearsal or an opened backup = %+v, want none", got)
+	}
+}

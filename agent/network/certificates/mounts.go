@@ -29,8 +29,7 @@ func (c *Service) PEM(x fsm.Certificate) (chain, key []byte, err error) {
 	return chain, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), nil
 }
 
-// mountImpairments reports the running services whose certificate has been removed or is withheld, and is not about
-// to be replaced.
+// mountImpairments reports the running services that lack a certificate, or soon will.
 func mountImpairments(v *fsm.State, now time.Time) (out []api.Impairment) {
 	for _, sv := range v.Services {
 		if len(sv.Spec.Certificates) == 0 || sv.Removing || len(v.Rows(sv.Name)) == 0 || v.AwaitsDependency(sv) {
@@ -38,17 +37,27 @@ func mountImpairments(v *fsm.State, now time.Time) (out []api.Impairment) {
 		}
 
 		for _, host := range sv.Spec.CertificateHosts() {
-			if _, found := v.MountedCertificate(sv.Spec.Project, host, now.UnixMilli()); found {
-				continue
+			if reason, meaning := mountProblem(v, sv.Spec.Project, host, now); reason != "" {
+				out = append(out, api.Impairment{What: "service", Subject: sv.Name, Reason: sv.Name + reason,
+					Meaning: meaning})
+				break
 			}
-			out = append(out, api.Impairment{
-				What: "service", Subject: sv.Name,
-				Reason: fmt.Sprintf("there is no certificate for %s that %s can get", host, sv.Name),
-				Meaning: "its containers keep their present files, and no new one starts; " +
-					cmp.Or(v.CertificateObstacle(sv.Spec.Project, host), "one is being ordered"),
-			})
-			break
 		}
 	}
 	return out
+}
+
+// mountProblem returns a reason that follows the name of a service, or "". It leaves an expiry to Impairments, unless
+// that would count a withheld certificate as the replacement.
+func mountProblem(v *fsm.State, project, host string, now time.Time) (reason, meaning string) {
+	c, found := v.MountedCertificate(project, host, now.UnixMilli())
+	if !found {
+		return " can get no certificate for " + host, "its containers keep their files, and no new one starts; " +
+			cmp.Or(v.CertificateObstacle(project, host), "one is being ordered")
+	}
+
+	if obstacle := v.WithheldKeyObstacle(project, host); obstacle != "" && now.UnixMilli() > c.Pair.ExpiringAt() {
+		return fmt.Sprintf(" has a certificate for %s that %s", host, describeExpiry(c.Pair, now)), obstacle
+	}
+	return "", ""
 }
