@@ -91,3 +91,24 @@ func TestWhatAVisitorMayDoWithEachSetting(t *testing.T) {
 		}
 	}
 }
+
+func TestProgramWithoutSettingsTakesNoChangesFromTheInternet(t *testing.T) {
+	for setting, want := range map[string]int{"ACTS_ACCOUNTS=": 403, "ACTS_ACCOUNTS=false": 201} {
+		p := startProcess(t, actsBinary(t), []string{setting}, "--data", t.TempDir())
+		r, err := http.NewRequestWithContext(t.Context(), "POST", p.url+"/api/v1/categories", strings.NewReader(`["a"]`))
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Header.Set("X-Forwarded-For", visitor.forwardedFor)
+		r.Close = true
+
+		resp, err := http.DefaultClient.Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp.Body.Close()
+		if resp.StatusCode != want {
+			t.Errorf("with %s: status = %d, want %d", setting, resp.StatusCode, want)
+		}
+	}
+}

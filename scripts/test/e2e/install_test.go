@@ -4,7 +4,6 @@ import (
 	"context"
 	"io"
 	"net/http"
-	"net/http/cookiejar"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -53,15 +52,12 @@ func TestInstalledDevUpAndDown(t *testing.T) {
 	if info, err := os.Stat(dev.stateDir); err != nil || info.Mode().Perm() != 0o700 || len(dev.urls) != 2 {
 		t.Fatalf("state directory = %v, %v; URLs = %q", info, err, dev.urls)
 	}
-	jar, _ := cookiejar.New(nil)   // never fails without options
-	user := &http.Client{Jar: jar} // the installed acts has accounts
-	var resp *http.Response
-	for _, post := range [][2]string{{"users", `{"username":"ann","password":"` + strings.Repeat("0", 40) + `"}`}, {"categories", `["tried"]`}} {
-		if resp, err = user.Post(dev.urls[0]+"api/v1/"+post[0], "application/json", strings.NewReader(post[1])); err != nil {
-			t.Fatal(err)
-		}
-		resp.Body.Close()
+	// No session is needed, because dev up opens the original API of the installed acts too.
+	resp, err := http.Post(dev.urls[0]+"api/v1/categories", "application/json", strings.NewReader(`["tried"]`))
+	if err != nil {
+		t.Fatal(err)
 	}
+	resp.Body.Close()
 	listing, err := http.Get(dev.urls[1] + "api/v1/categories")
 	if err != nil {
 		t.Fatal(err)
