@@ -165,6 +165,15 @@ func testdataImage(t *testing.T, name string) string {
 	})
 }
 
+// removeBuiltImages removes images that Compose or apply has built, by their names in Compose. The build for an
+// isolated project has a longer name.
+func removeBuiltImages(names ...string) {
+	for _, name := range names {
+		built, _ := testcluster.Docker(context.Background(), "images", "--format", "{{.Repository}}", "orch-build/*-"+name+"-*")
+		testcluster.Docker(context.Background(), append([]string{"rmi", "-f", name}, strings.Fields(built)...)...)
+	}
+}
+
 // derivedImage builds an image from the acts image and extra Dockerfile lines.
 func derivedImage(t *testing.T, name string, lines ...string) string {
 	t.Helper()

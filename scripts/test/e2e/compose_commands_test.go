@@ -43,7 +43,7 @@ func compareCommands(t *testing.T, c *cluster, image, compose string) {
 	project := fmt.Sprintf("commands%08x", rand.Uint32())
 	p := &composeProject{t: t, dir: filepath.Join(t.TempDir(), project), env: append(os.Environ(), "IMAGE="+image)}
 	c.must(os.CopyFS(p.dir, os.DirFS("testdata/commands")))
-	t.Cleanup(func() { testcluster.Docker(context.Background(), "rmi", "-f", project+"-commands", project+"-tools") })
+	t.Cleanup(func() { removeBuiltImages(project+"-commands", project+"-tools") })
 
 	observe := func(program, line string) string {
 		out, err := p.run(c.ctx, "bash", "-c", fmt.Sprintf(`compose() { %s "$@"; }; %s; echo "exit $?"`, program, line))

@@ -104,7 +104,7 @@ func newComposeProject(t *testing.T, name, image string) *composeProject {
 	project := fmt.Sprintf("%s%08x", name, rand.Uint32())
 	p := &composeProject{t: t, service: name, dir: filepath.Join(t.TempDir(), project), env: append(os.Environ(), "IMAGE="+image)}
 	p.restoreFiles()
-	t.Cleanup(func() { testcluster.Docker(context.Background(), "rmi", "-f", project+"-"+name) }) // if it was built
+	t.Cleanup(func() { removeBuiltImages(project + "-" + name) }) // if it was built
 	for i := 1; strings.Contains(p.read("compose.yaml"), fmt.Sprintf("${PORT_%d}", i)); i++ {
 		p.ports = append(p.ports, strconv.Itoa(testutil.ReservePort()))
 		p.env = append(p.env, fmt.Sprintf("PORT_%d=%s", i, p.ports[i-1]))

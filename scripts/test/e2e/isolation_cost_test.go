@@ -25,6 +25,7 @@ func TestIsolationCost(t *testing.T) {
 		testutil.NotApplicable(t, "run make bench-isolation")
 	}
 	c := startCallerCluster(t, 1, func(*testcluster.Node) {})
+	c.openProjects("open")
 	c.ctl("project", "create", "p0")
 	for _, project := range []string{"open", "p0"} {
 		c.applyCallers(project, "name: db, command: [serve, db]", "name: web, command: [serve, web]")

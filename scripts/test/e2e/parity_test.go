@@ -158,7 +158,7 @@ func newParityRun(t *testing.T, app parityApplication, image, visitorIP string) 
 	}
 	t.Cleanup(func() {
 		for service := range app.started {
-			testcluster.Docker(context.Background(), "rmi", project+"-"+service) // if it was built
+			removeBuiltImages(project + "-" + service) // if it was built
 		}
 	})
 

@@ -145,7 +145,8 @@ func startOldApplication(t *testing.T, compose string, nodes int) *oldApplicatio
 		if _, err := a.project.run(context.Background(), compose, "down", "--volumes"); err != nil {
 			t.Error(err)
 		}
-		testcluster.Docker(context.Background(), "rmi", "-f", dbImage, dbImage+":old", a.name+"-web", a.name+"_web")
+		testcluster.Docker(context.Background(), "rmi", "-f", dbImage, dbImage+":old")
+		removeBuiltImages(a.name+"-web", a.name+"_web")
 	})
 	a.run("sh", "-c", `printf 'FROM %s\nRUN echo %s >/version\nVOLUME /declared\n' "$IMAGE" "$DB_IMAGE" |
 		docker build --network=none -t "$DB_IMAGE" -t "$DB_IMAGE:old" -`)

@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"bytes"
-	"context"
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
@@ -71,7 +70,7 @@ func startWordPress(c *cluster, name, port string, flags ...string) *wordPressSi
 	dir := filepath.Join(c.t.TempDir(), name)
 	c.must(os.CopyFS(dir, os.DirFS("testdata/wordpress")))
 	c.must(os.WriteFile(filepath.Join(dir, ".env"), fmt.Appendf(nil, "IMAGE=%s\nWEB_PORT=%s\nDB_PASS=%s-db-pass\n", c.image, port, name), 0o600))
-	c.t.Cleanup(func() { testcluster.Docker(context.Background(), "rmi", "-f", name+"-db", name+"-wordpress") })
+	c.t.Cleanup(func() { removeBuiltImages(name+"-db", name+"-wordpress") })
 	out, err := c.via.Ctl(c.ctx, append([]string{"apply", "-f", filepath.Join(dir, "compose.yaml"), "--yes", "--wait", "6m"}, flags...)...)
 	c.must(err)
 	c.t.Log(out)

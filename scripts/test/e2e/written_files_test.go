@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"context"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -9,8 +8,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-
-	"orch/scripts/testkit/testcluster"
 )
 
 // writtenFilesFile has a site whose start generates files, as collectstatic does.
@@ -33,7 +30,7 @@ func TestUploadsInMountedSourceCodeAreNotDropped(t *testing.T) {
 	runParallel(t)
 	image, project := busyboxImage(t), fmt.Sprintf("site%08x", rand.Uint32())
 	c := newVolumeCluster(t, 2, image)
-	t.Cleanup(func() { testcluster.Docker(context.Background(), "rmi", "-f", project+"-web") })
+	t.Cleanup(func() { removeBuiltImages(project + "-web") })
 
 	dir := filepath.Join(t.TempDir(), project)
 	c.must(os.MkdirAll(filepath.Join(dir, "media"), 0o755))

@@ -113,6 +113,7 @@ func (s *lossScenario) deployJournals() {
 	s.run("client", "mkdir /projects /visitor; orchctl project create shop --host shop.example.com")
 	_, err := testcluster.Docker(s.ctx, "cp", dir, s.Client+":/projects/journal")
 	s.must(err)
+	s.run("n1", testcluster.OpenProjectCommand(testcluster.PackagedSocket, "blog"))
 	s.run("client", "p=blog; "+createJournal+"orchctl apply --yes --wait 10m")
 	s.run("client", "p=shop; "+createJournal+`echo 'services: {web: {x-orch: {before: [/journal, migrate]}}}' >compose.override.yaml
 orchctl apply --yes --wait 10m
