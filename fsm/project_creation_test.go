@@ -178,7 +178,7 @@ func TestHostPathThatWasSharedBeforeTheUpgradeStaysShared(t *testing.T) {
 
 	staging.Image = "files:2"
 	s = mustApply(t, s, PutService{Spec: staging})
-	s = mustApply(t, s, RollBack{Service: "files", To: 1})
+	s = mustApply(t, s, RollBack{Service: "files", Left: 2, To: 1})
 	if err := refusalOf(s, PutService{Spec: writing(staging, "/srv")}); !errors.Is(err, ErrProjectConflict) {
 		t.Errorf("a wider path: error = %v, want a conflict", err)
 	}

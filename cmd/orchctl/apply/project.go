@@ -121,6 +121,9 @@ func (a *applier) chooseProjectKinds(file specFile) error {
 	p.level, p.isolationGap = owners.Level, owners.IsolationGap
 	p.recorded, p.isolated = owners.Level >= fsm.ProjectLevel, slices.Collect(maps.Keys(owners.Isolated))
 	p.toIsolate, p.firstApplied = nil, nil
+	if slices.ContainsFunc(file.specs, isReplicatedPostgres) {
+		p.staysOpen = append(p.staysOpen, postgresProject)
+	}
 
 	for _, project := range projectsOf(file.specs) {
 		if a.becomesIsolated(file, project, owners) {
@@ -137,6 +140,14 @@ func (a *applier) chooseProjectKinds(file specFile) error {
 	}
 
 	return nil
+}
+
+// postgresProject is that of 'orchctl postgres'. It is open, because other projects resolve its alias.
+const postgresProject = "postgres"
+
+// isReplicatedPostgres recognizes its specs in a file, as from 'orchctl get' or the script of an earlier release.
+func isReplicatedPostgres(spec appspec.Spec) bool {
+	return spec.Project == postgresProject && !spec.Source.Compose && (spec.Name == "db" || spec.Name == "etcd")
 }
 
 func (p projectState) isNew(project string) bool {

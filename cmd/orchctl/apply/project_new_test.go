@@ -136,6 +136,18 @@ func TestProjectOfARunningServiceIsOpen(t *testing.T) {
 	wantProjects(t, l, "blog mail*")
 }
 
+func TestOnlyTheReplicatedPostgresIsOpen(t *testing.T) {
+	for file, want := range map[string]string{
+		"{name: etcd, project: postgres, image: etcd, private: true}": "blog postgres*",
+		"name: postgres\nservices: {etcd: {image: etcd}}":             "blog postgres",
+	} {
+		l := serveIsolatedBlog(t)
+		clitest.WriteTestFile(t, "file.yaml", file)
+		clitest.MustRun(t, "apply", "-f", "file.yaml")
+		wantProjects(t, l, want)
+	}
+}
+
 func TestVariablesBeforeTheFirstApplyKeepThePlainNames(t *testing.T) {
 	l := serveIsolatedBlog(t)
 	clitest.WriteTestFile(t, "compose.yaml", "name: wiki\nservices: {pages: {image: wiki}}")

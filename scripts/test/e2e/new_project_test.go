@@ -63,13 +63,13 @@ func (c *devCluster) applyShopAndBlog(file string) (plan string) {
 	}
 	for _, url := range c.urls {
 		for _, project := range []string{"shop", "blog"} {
-			testutil.WaitFor(c.t, url+" serves "+project, func() bool { return getWithHost(url, project+".test") == project })
+			testutil.WaitFor(c.t, url+" serves "+project, func() bool { return bodyOfHost(url, project+".test") == project })
 		}
 	}
 	return plan
 }
 
-func getWithHost(url, host string) string {
+func bodyOfHost(url, host string) string {
 	request, _ := http.NewRequest(http.MethodGet, url, nil) // the URL has been used before
 	request.Host, request.Close = host, true
 	response, err := http.DefaultClient.Do(request)

@@ -47,7 +47,7 @@ volumes: {data: , both: , ext: {external: true}}
 `)
 	clitest.WriteTestFile(t, "reader.yaml", "name: reader\nimage: a:1\nprivate: true\nvolumes: [{name: both, target: /d}]\n")
 	clitest.MustRun(t, "apply", "-f", "shop.yaml")
-	clitest.MustRun(t, "apply", "-f", "reader.yaml", "--yes")
+	clitest.MustRun(t, "apply", "-f", "reader.yaml", "--yes", "--share")
 	wantPlan := func(args string, want ...string) {
 		t.Helper()
 		before := c.View().Applied

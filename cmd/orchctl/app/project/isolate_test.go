@@ -10,6 +10,7 @@ import (
 
 func TestIsolateNeedsShareForASharedVolume(t *testing.T) {
 	l := clitest.WithBlog(t, fsm.NewestLevel)
+	clitest.OpenProjects(t, l, "wiki")
 	clitest.WriteTestFile(t, "wiki.yaml", "name: wiki\n"+strings.Replace(clitest.WikiDB, "{db_data: }", "{db_data: {name: db-data}}", 1))
 	clitest.MustRun(t, "apply", "-f", "wiki.yaml", "--separate")
 	clitest.WantRejectedWithoutChange(t, l, "project isolate wiki --yes", "volume db-data is shared with blog")

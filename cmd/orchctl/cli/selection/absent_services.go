@@ -49,7 +49,7 @@ func (p Project) absentService(ctx context.Context, c *api.Client, rule AbsentRu
 // runsWithoutProject reports whether a service of the file was applied before it had a project, and so is not absent.
 func (p Project) runsWithoutProject(owners map[string]string, name string) bool {
 	owner, exists := owners[name]
-	return exists && owner == "" && !p.Isolated
+	return exists && owner == "" && (!p.Isolated || p.PlainNames)
 }
 
 // keptService finds a service with kept variables by its name in the file, else by that in the cluster.
