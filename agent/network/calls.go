@@ -66,6 +66,7 @@ func (g *callGuard) decide(addr netip.Addr, callee string) (from caller, allowed
 
 	to, exists := v.Service(callee)
 	project, onOwnNetwork := g.projects.projectAt(addr)
+	project = v.CurrentProjectName(project)
 	switch {
 	case onOwnNetwork:
 		if from.project != project {
@@ -195,6 +196,7 @@ func mayContinue(v *fsm.State, from caller, callee string) bool {
 
 // currentProject returns a caller's project, which changes if its service is adopted.
 func currentProject(v *fsm.State, from caller) string {
+	from.project = v.CurrentProjectName(from.project)
 	if sv, ok := v.Service(from.service); ok && !v.IsIsolated(from.project) {
 		return sv.Spec.Project
 	}

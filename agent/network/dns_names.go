@@ -133,6 +133,7 @@ func (nn nodeNames) omittedHosts(spec appspec.Spec, overrides map[string]string)
 // so that it can bind to them.
 func (nn nodeNames) resolveIn(project string, server, client netip.Addr, name string) (addr netip.Addr, found bool, refusedBy string) {
 	from, ownResolver := nn.clientSpec(server, client)
+	project = nn.view.CurrentProjectName(project)
 	if project != "" && from.Project != project { // it has asked another project's server
 		from, server = appspec.Spec{Project: project}, nn.discovery.DNSAddress()
 	}

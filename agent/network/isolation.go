@@ -52,6 +52,7 @@ func isolationOf(v *fsm.State, self string, networks map[string]docker.Network, 
 	callsAll := func(project string) bool { p, _ := v.Project(project); return project == "" || p.Settings.CallAll }
 	for _, project := range slices.Sorted(maps.Keys(networks)) {
 		network := networks[project]
+		project = v.CurrentProjectName(project)
 		if p, _ := v.Project(project); p.IsPreview() && !p.Preview.Rehearsal {
 			allowed[project] = append(allowed[project], allowed[appspec.PreviewsPrefix+p.Preview.Parent]...)
 		}
