@@ -75,6 +75,7 @@ func TestRouteAuthorization(t *testing.T) {
 		"GET /v1/previews": anyRole, "POST /v1/projects/NAME/previews/PREVIEW": deploy, "DELETE /v1/projects/NAME/previews/PREVIEW": deploy,
 		"POST /v1/projects/NAME/rehearsals/REHEARSAL": deploy, "POST /v1/projects/NAME/rehearsed-services": deploy,
 		"POST /v1/projects/NAME/opened-backups/COPY": admin, "POST /v1/projects/NAME/opened-backups/COPY/keep": admin,
+		"GET /v1/projects/NAME/adopt": deploy, "POST /v1/projects/NAME/adopt": deploy,
 		"GET /v1/projects/NAME/isolate": deploy, "GET /v1/calls": anyRole, "GET /v1/node/calls": nodes,
 		"GET /v1/audit": admin, "GET /v1/node/audit": nodes, "GET /v1/services/none/forward": deploy,
 		"GET /v1/logs/search": anyRole, "GET /v1/requests": anyRole, "GET /v1/node/logs": nodes,

@@ -67,24 +67,25 @@ func TestRestoreSharesOnlyWhatTheSnapshotShared(t *testing.T) {
 		withVolume = "services: {NAME: {image: NAME, volumes: ['data:/data']}}\nvolumes: {data: {name: data}}\n"
 		withHost   = "services: {NAME: {image: web, x-orch: {hosts: [shop.example], routes: [/NAME]}}}\n"
 	)
-	apply := func(file, project string) {
+	apply := func(c *clitest.VolumeCluster, file, project string) {
+		clitest.OpenProjects(t, c.FakeLeader, project)
 		clitest.WriteTestFile(t, "app.yaml", strings.ReplaceAll(file, "NAME", project+"-app"))
 		clitest.MustRun(t, "apply", "-f", "app.yaml", "-p", project, "--yes")
 	}
 	for _, file := range []string{withVolume, withHost} {
 		alone, isolated, shared := t.TempDir()+"/a.snap", t.TempDir()+"/i.snap", t.TempDir()+"/s.snap"
 		old := clitest.NewVolumeCluster(t)
-		apply(file, "blog")
+		apply(old, file, "blog")
 		clitest.MustRun(t, "snapshot", "save", alone)
 		clitest.Isolate(t, old.FakeLeader, "blog")
 		clitest.MustRun(t, "snapshot", "save", isolated)
-		clitest.NewVolumeCluster(t)
-		apply(file, "prod")
-		apply(file, "blog")
+		both := clitest.NewVolumeCluster(t)
+		apply(both, file, "prod")
+		apply(both, file, "blog")
 		clitest.MustRun(t, "snapshot", "save", shared)
 
 		c := clitest.NewVolumeCluster(t)
-		apply(file, "prod")
+		apply(c, file, "prod")
 		clitest.WantRejectedWithoutChange(t, c.FakeLeader, "snapshot restore --yes "+isolated, "but not in the snapshot")
 		clitest.Isolate(t, c.FakeLeader, "prod")
 		clitest.WantRejectedWithoutChange(t, c.FakeLeader, "snapshot restore --yes "+alone, "but not in the snapshot")
