@@ -116,11 +116,11 @@ func TestNewProjectsUnderMakeUp(t *testing.T) {
 		dev.dropRoot()
 		dev.start()
 
-		path := writeProject(t, dev.rootDir, "shop", "{name: acts, project: shop, image: '"+binaries.Image+"', "+
-			"hosts: [shop.test], health: {path: /api/v1/_health}, volumes: [{name: photos, target: /data}]}")
+		path := writeProject(t, dev.rootDir, "shop", "{name: site, project: shop, image: '"+binaries.Image+"', "+
+			"hosts: [shop.test], env: {ACTS_DATA: /data}, health: {path: /api/v1/_health}, volumes: [{name: photos, target: /data}]}")
 		plan := dev.ctl("apply", "-f", path, "--yes")
-		if !strings.Contains(plan, "runs plain processes, so") || !strings.Contains(plan, "shop-acts is live") {
-			t.Errorf("output = %s, want a live shop-acts, and what stays open", plan)
+		if !strings.Contains(plan, "runs plain processes, so") || !strings.Contains(plan, "site is live") {
+			t.Errorf("output = %s, want a live site, and what stays open", plan)
 		}
 		dev.checkDownLeavesNothing()
 	})

@@ -207,6 +207,6 @@ func TestServiceWithoutAProjectIsNotAbsent(t *testing.T) {
 	clitest.WantRejected(t, "env set A=1 --wait 0", "web runs without a project")
 	clitest.WantOutput(t, "env set A=1 --service mail", "when it is applied") // the project exists from here on
 	clitest.WantRejected(t, "env set A=1 --all --wait 0", "web runs without a project")
-	clitest.WantOutput(t, "env set --service web --wait 0 TOKEN="+envSecret)
+	clitest.WantOutput(t, "env set --service web --project= --wait 0 TOKEN="+envSecret)
 	clitest.WantVariables(t, c.FakeLeader, "web", token)
 }
