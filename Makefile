@@ -275,12 +275,13 @@ release-status: release-runner ## Show which proofs have passed for this code
 check-aws: ## Check deploy/aws against a fake provider; needs OpenTofu
 test-wireguard-kernel: ## Test the tunnel with Debian's kernel in qemu
 test-wordpress: ## Run WordPress and MariaDB twice from a Compose file, and drain a database's node; needs root
-test-parity: ## Run WordPress, Redmine and Django under Docker Compose and under orch, and compare them; needs root
+test-parity: ## Compare WordPress, Redmine, Django and networks under Docker Compose and under orch; needs root
 test-miniflux: ## Upgrade Miniflux, which migrates PostgreSQL as it starts, and roll both back; needs root
 test-watchdog: ## Kill, stop and cut off the owner of a volume on three machines
 test-setup: ## Install, extend and upgrade a cluster on bare machines over ssh
 test-isolation: ## Run one Compose file as production and staging on three machines, and try to cross over
 test-client-address: ## Check what a container sees of its TCP clients on three machines, through reloads and flushes
+test-networks: ## Spread two projects with front, back and external networks over three machines, and probe them
 test-previews: ## Deploy Miniflux and two previews of it over port 443 to three machines, and kill the leader
 test-rollback: ## Undo a failed migration of a Django shop on three machines, and kill orchctl and the leader meanwhile
 test-requests: ## Break a Django shop on three machines, and find its failed and slow requests after a restart
@@ -303,7 +304,7 @@ test-vm: ## Set up, use, upgrade and reboot Debian 13 with its own kernel in qem
 chaos: ## Inject faults into three machines under load (CASE=leader-killed SEED=7 for one case)
 
 PROOF_TARGETS := check-aws test-wireguard-kernel test-wordpress test-watchdog test-setup test-isolation test-previews \
-	test-backup-open test-miniflux test-parity test-mail test-client-address \
+	test-backup-open test-miniflux test-parity test-mail test-client-address test-networks \
 	test-rollback test-requests test-rehearsal test-reboot test-tutorial test-postgres chaos-volumes chaos-postgres \
 	chaos-power test-postgres-archive chaos-backups test-recovery test-take-over test-addresses test-vm chaos \
 	test-lifecycle

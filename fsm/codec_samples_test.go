@@ -262,6 +262,7 @@ func samples() map[string]Command {
 	maps.Copy(all, failedExitSamples())
 	maps.Copy(all, keptEnvSamples())
 	maps.Copy(all, originalNameSamples())
+	maps.Copy(all, networkSamples())
 	maps.Copy(all, resilienceSamples())
 	maps.Copy(all, maxInFlightSamples())
 	maps.Copy(all, denySamples())

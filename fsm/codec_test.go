@@ -241,6 +241,7 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 	snapshots["snapshot-level-23-stopped-container"] = stoppedContainerSnapshot()
 	snapshots["snapshot-level-19-rehearsal"] = rehearsalSnapshot()
 	snapshots["snapshot-level-20-opened-backup"] = openedBackupSnapshot()
+	snapshots["snapshot-level-23-networks"] = networkSnapshot()
 	snapshots["snapshot-level-23-original-names"] = originalNameSnapshot()
 	snapshots["snapshot-level-18-preview-sleep"] = previewSleepSnapshot()
 	snapshots["snapshot-level-18-preview-data"] = previewDataSnapshot()

@@ -205,6 +205,9 @@ func TestRequiredLevel(t *testing.T) {
 		if _, ofWorkers := workerSamples()[name]; ofWorkers {
 			want.level, want.key = 22, key
 		}
+		if _, hasNetworks := networkSamples()[name]; hasNetworks {
+			want.level, want.key = 23, key
+		}
 		if _, hasOriginals := originalNameSamples()[name]; hasOriginals {
 			want.level, want.key = 23, key
 		}

@@ -127,7 +127,7 @@ func TestPreviewsPrefixFollowsTheRecord(t *testing.T) {
 		if UserScope("previews:shop").Covers(s, project) != isPreview || UserScope("shop").Covers(s, project) != (isPreview || project == "shop") {
 			t.Errorf("%s is covered by the wrong scopes", project)
 		}
-		if project != "previews:shop" && s.MayCall(project, &mail) != isPreview {
+		if project != "previews:shop" && s.MayCall(Caller{Project: project}, &mail) != isPreview {
 			t.Errorf("MayCall(%s) = %t", project, !isPreview)
 		}
 	}

@@ -71,6 +71,8 @@ type ProjectSettings struct {
 	Ports []int    `json:"ports,omitempty"`
 	// CallAll lets its containers call the services of every project.
 	CallAll bool `json:"call_all,omitempty"`
+	// SharedNetworks are the external networks that connect it with other projects.
+	SharedNetworks []string `json:"shared_networks,omitempty" level:"23"`
 	// MaxShare is the percentage of each shared resource that it gets through scoped users, or 0 for the default.
 	MaxShare int `json:"max_share,omitempty" level:"19"`
 	// LowPriority makes its containers yield CPU, and be killed first when memory runs out.
@@ -86,7 +88,8 @@ func (s ProjectSettings) IsZero() bool { return s.Equal(ProjectSettings{}) }
 func (s ProjectSettings) Equal(other ProjectSettings) bool {
 	sameAccess := slices.Equal(s.Hosts, other.Hosts) && slices.Equal(s.Ports, other.Ports) && s.CallAll == other.CallAll
 	sameResources := s.MaxShare == other.MaxShare && s.LowPriority == other.LowPriority
-	return sameAccess && sameResources && s.Previews.Equal(other.Previews)
+	sameNetworks := slices.Equal(s.SharedNetworks, other.SharedNetworks)
+	return sameAccess && sameNetworks && sameResources && s.Previews.Equal(other.Previews)
 }
 
 // AllowsHost reports whether a host, which may be a wildcard, is one of Hosts or below one.
@@ -138,6 +141,12 @@ func ValidateProject(name string, s ProjectSettings) error {
 		check(port >= 1 && port <= 65535, "port", port, "1 to 65535")
 	}
 
+	networks := s.SharedNetworks
+	check(len(networks) <= maxProjectEntries, "shared_networks", len(networks), fmt.Sprintf("at most %d entries", maxProjectEntries))
+	for _, network := range networks[:min(len(networks), maxProjectEntries)] {
+		check(appspec.ValidNetworkName(network), "shared_networks", fmt.Sprintf("%.80q", network), appspec.ExpectedNetworkName)
+	}
+
 	check(s.MaxShare >= 0 && s.MaxShare <= 100, "max_share", s.MaxShare, "a percentage from 1 to 100")
 	s.Previews.check(check)
 	return errors.Join(errs...)
@@ -164,28 +173,6 @@ func (s *State) IsIsolated(project string) bool {
 // HasIsolatedProject reports whether any project is isolated.
 func (s *State) HasIsolatedProject() bool {
 	return slices.ContainsFunc(s.Projects, func(p Project) bool { return p.Isolated })
-}
-
-// MayCall reports whether a container of the project caller may call a service. The empty project
-// stands for containers that have none.
-func (s *State) MayCall(caller string, callee *appspec.Spec) bool {
-	if caller == callee.Project {
-		return true
-	}
-	from, _ := s.Project(caller)
-	if from.Preview.Rehearsal || s.IsRehearsal(callee.Project) {
-		return false
-	}
-	if caller == "" || from.Settings.CallAll {
-		return true
-	}
-	if !from.Isolated && !s.IsIsolated(callee.Project) {
-		return true
-	}
-	if !from.Preview.NameWasListed && slices.Contains(callee.SharedWith, caller) {
-		return true
-	}
-	return from.IsPreview() && slices.Contains(callee.SharedWith, appspec.PreviewsPrefix+from.Preview.Parent)
 }
 
 // ProjectServices returns the services of a project, including those that are being deleted.

@@ -110,7 +110,7 @@ func TestWhoMayCallWhom(t *testing.T) {
 		{"staging", "shop", "", false}, {"staging", "", "", false}, {"shop", "staging", "", false}, {"shop", "monitor", "", false},
 		{"staging", "shop", "staging-2", false},
 	} {
-		if got := s.MayCall(c.caller, &appspec.Spec{Project: c.callee, SharedWith: strings.Fields(c.sharedWith)}); got != c.want {
+		if got := s.MayCall(Caller{Project: c.caller}, &appspec.Spec{Project: c.callee, SharedWith: strings.Fields(c.sharedWith)}); got != c.want {
 			t.Errorf("MayCall(%+v) = %t", c, got)
 		}
 	}
@@ -236,10 +236,10 @@ func TestSharedWithBlocksNoPreview(t *testing.T) {
 
 	s = applyAll(t, s, SetLevel{Level: DeploymentLevel, Seen: s.Applied}, create)
 	s = applyAll(t, s, PutPreview{Parent: "shop", Name: "beta", Expires: 6})
-	if s.MayCall("shop-beta", &mail) {
+	if s.MayCall(Caller{Project: "shop-beta"}, &mail) {
 		t.Error("the preview has the access that was meant for a project of its name")
 	}
-	if !s.MayCall("shop-beta", &appspec.Spec{Project: "staging", SharedWith: []string{"previews:shop"}}) {
+	if !s.MayCall(Caller{Project: "shop-beta"}, &appspec.Spec{Project: "staging", SharedWith: []string{"previews:shop"}}) {
 		t.Error("the preview may not call what is shared with all previews")
 	}
 	s = applyAll(t, s, RemovePreview{Parent: "shop", Name: "beta"}, PurgePreview{Project: "shop-beta"})

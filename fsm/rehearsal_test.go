@@ -64,12 +64,12 @@ func TestNoCallEntersOrLeavesARehearsal(t *testing.T) {
 	everyone := []string{"previews:shop", "shop", "shop-r", "shop-s", "shop-pr", "staging", "monitor"}
 	inside := appspec.Spec{Project: "shop-r", SharedWith: everyone}
 	for _, other := range []string{"", "shop", "shop-pr", "shop-s", "staging", "monitor"} {
-		in, out := s.MayCall(other, &inside), s.MayCall("shop-r", &appspec.Spec{Project: other, SharedWith: everyone})
+		in, out := s.MayCall(Caller{Project: other}, &inside), s.MayCall(Caller{Project: "shop-r"}, &appspec.Spec{Project: other, SharedWith: everyone})
 		if in || out {
 			t.Errorf("project %q may call it: %t, and be called: %t; want neither", other, in, out)
 		}
 	}
-	if !s.MayCall("shop-r", &inside) {
+	if !s.MayCall(Caller{Project: "shop-r"}, &inside) {
 		t.Error("its services cannot call each other")
 	}
 }

@@ -39,7 +39,7 @@ type PutService struct {
 	KeepProject bool `json:"keep_project,omitempty" level:"18"`
 	// OwnVolumes are the volumes of Spec that its file does not mean to share.
 	OwnVolumes []string `json:"own_volumes,omitempty" level:"18"`
-	// Share allows the State.SharedUses that need it.
+	// Share allows the State.SharedUses that need it, and shares the State.UnsharedNetworks.
 	Share bool `json:"share,omitempty" level:"18"`
 	// IsolateNew is DefineNames.IsolateNew. It has no effect on a service that exists, whose callers may rely on it.
 	IsolateNew bool `json:"isolate_new,omitempty" level:"23"`
@@ -115,6 +115,11 @@ func (p PutService) apply(d *draft) (any, error) {
 	}
 	if _, err := p.put(d); err != nil {
 		return nil, err
+	}
+	if p.Share {
+		if err := d.shareNetworks(p.Spec); err != nil {
+			return nil, err
+		}
 	}
 
 	sv, _ := d.Service(p.Spec.Name)

@@ -47,6 +47,8 @@ type CheckedSpec struct {
 // CheckResult is the response to POST /v1/check.
 type CheckResult struct {
 	BackupLosses []string `json:"backup_losses,omitempty"`
+	// CutCalls are the recent calls that the specs forbid. They are only listed on request.
+	CutCalls []Call `json:"cut_calls,omitempty"`
 }
 
 // CheckTogether returns the error that a conflict between specs would cause if they were applied in
@@ -61,6 +63,13 @@ func (c *Client) BackupLosses(ctx context.Context, specs []appspec.Spec, removed
 	var result CheckResult
 	err := c.check(ctx, specs, url.Values{"remove": removed}, &result)
 	return result.BackupLosses, err
+}
+
+// CutCalls returns the recent calls that are refused once specs are applied and services removed.
+func (c *Client) CutCalls(ctx context.Context, specs []appspec.Spec, removed []string) ([]Call, error) {
+	var result CheckResult
+	err := c.check(ctx, specs, url.Values{"remove": removed, "calls": {"1"}}, &result)
+	return result.CutCalls, err
 }
 
 // check posts specs to be checked together.

@@ -143,7 +143,7 @@ func mayCallRebootingNode(v *fsm.State, sv fsm.Service) bool {
 	return v.Reboot.Active() && slices.ContainsFunc(v.RowsOn(v.Reboot.Node()), func(row fsm.Container) bool {
 		callee, _ := v.Service(row.Service)
 		starting := !row.Status && row.Failures == 0
-		return (isRebooting(v, row.Node) || starting) && v.MayCall(sv.Spec.Project, &callee.Spec)
+		return (isRebooting(v, row.Node) || starting) && v.ServiceMayCall(&sv.Spec, &callee.Spec)
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"orch/agent/runner"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // caller is where a connection comes from. The zero value is this host, or a container that orch
@@ -45,8 +46,9 @@ func (g *callGuard) rowAt(v *fsm.State, addr netip.Addr) (caller, bool) {
 
 // askEngine identifies a container that has no row, or whose row does not have its address yet.
 func (g *callGuard) askEngine(addr netip.Addr) (from caller, ok bool) {
-	project, onOwnNetwork := g.projects.projectAt(addr)
-	labels, err := g.cfg.Engine.LabelsAt(g.projects.known.Load().byProject[project].ID, addr)
+	bridge, onOwnNetwork := g.projects.bridgeAt(addr)
+	project := bridge.caller.Project
+	labels, err := g.cfg.Engine.LabelsAt(bridge.ID, addr)
 	if labels[runner.LabelCluster] != g.member.Identity.ClusterID() {
 		return caller{project: project}, err == nil || onOwnNetwork
 	}
@@ -65,16 +67,18 @@ func (g *callGuard) decide(addr netip.Addr, callee string) (from caller, allowed
 	from, identified = g.rowAt(v, addr)
 
 	to, exists := v.Service(callee)
-	project, onOwnNetwork := g.projects.projectAt(addr)
-	project = v.CurrentProjectName(project)
+	bridge, onOwnNetwork := g.projects.bridgeAt(addr)
 	switch {
 	case onOwnNetwork:
+		onBridge := bridge.callerIn(v)
+		project := onBridge.Project
 		if from.project != project {
 			from, identified = caller{project: project}, false
 		}
-		if g.IsClosed(addr) {
+		if g.IsClosed(addr) && !v.IsIsolated(project) { // the state is older than the network
 			return from, to.Spec.Project == project, identified
 		}
+		return from, mayCallFrom(v, onBridge, from.service, &to.Spec), identified
 	case addr.IsLoopback() || g.Discovery.Block().Contains(addr):
 		return caller{}, true, true
 	case !exists:
@@ -88,7 +92,17 @@ func (g *callGuard) decide(addr netip.Addr, callee string) (from caller, allowed
 		identified = true
 	}
 
-	return from, v.MayCall(from.project, &to.Spec), identified
+	return from, v.MayCall(fsm.Caller{Project: from.project}, &to.Spec), identified
+}
+
+// mayCallFrom reports whether a container on a bridge may call a service. service is the container's, if that is
+// known. An outdated container is also on its service's new networks, so that an update fails no call.
+func mayCallFrom(v *fsm.State, bridge fsm.Caller, service string, callee *appspec.Spec) bool {
+	if v.MayCall(bridge, callee) {
+		return true
+	}
+	sv, exists := v.Service(service)
+	return exists && sv.Spec.Project == bridge.Project && v.MayCall(fsm.CallerOf(&sv.Spec), callee)
 }
 
 // withCaller calls record at once, or else when the engine has identified the caller.
@@ -191,7 +205,15 @@ func (n *Network) RunCalls(ctx context.Context) error {
 // mayContinue reports whether a call that was admitted is still allowed.
 func mayContinue(v *fsm.State, from caller, callee string) bool {
 	to, exists := v.Service(callee)
-	return !exists || v.MayCall(currentProject(v, from), &to.Spec)
+	if !exists {
+		return true
+	}
+
+	project := currentProject(v, from)
+	if sv, ok := v.Service(from.service); ok && sv.Spec.Project == project {
+		return v.ServiceMayCall(&sv.Spec, &to.Spec)
+	}
+	return v.MayCall(fsm.Caller{Project: project}, &to.Spec)
 }
 
 // currentProject returns a caller's project, which changes if its service is adopted.

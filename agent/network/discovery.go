@@ -54,7 +54,7 @@ func openDiscovery(n *Network) *discovery.Discovery {
 		},
 		IsDeferred:       n.cfg.isDeferred,
 		Redirects:        func() bool { return n.Redirect.works() },
-		OnProjectNetwork: func(a netip.Addr) bool { _, ok := n.projects.projectAt(a); return ok },
+		OnProjectNetwork: func(a netip.Addr) bool { _, ok := n.projects.bridgeAt(a); return ok },
 	})
 	return d
 }

@@ -27,11 +27,12 @@ func (n *Network) ContainerDNS(spec appspec.Spec) (servers, search, hosts []stri
 // resolve answers a query to the DNS server at an address, and records a name that isolation refuses.
 func (n *Network) resolve(server, client netip.Addr, name string) (netip.Addr, bool) {
 	names := nodeNames{n.Discovery, n.views.View(), n.cfg.NodeID}
-	project, _ := n.projects.projectAt(client)
-	addr, found, refusedBy := names.resolveIn(project, server, client, name)
+	bridge, _ := n.projects.bridgeAt(client)
+	onBridge := bridge.callerIn(names.view)
+	addr, found, refusedBy := names.resolveIn(onBridge, server, client, name)
 	if refusedBy != "" {
 		from, _ := names.clientSpec(server, client)
-		n.calls.log.refuse(caller{from.Name, cmp.Or(project, from.Project)}, refusedBy)
+		n.calls.log.refuse(caller{from.Name, cmp.Or(onBridge.Project, from.Project)}, refusedBy)
 	}
 	return addr, found
 }
@@ -69,13 +70,18 @@ func (nn nodeNames) allHosts(spec appspec.Spec) []string {
 		name, address, _ := strings.Cut(entry, ":")
 		addr, _ := netip.ParseAddr(address)
 		to := serviceAt(nn.view, nn.discovery.Address, addr)
-		if to == nil || to.Spec.Project == spec.Project {
+		if to == nil {
+			return false
+		}
+		if !nn.view.MayCall(fsm.CallerOf(&spec), &to.Spec) {
+			return true
+		}
+		if to.Spec.Project == spec.Project {
 			return false
 		}
 		isolated := nn.view.IsIsolated(spec.Project) || nn.view.IsIsolated(to.Spec.Project)
 		leftToDNS := isolated && nn.discovery.ServesDNS()
-		return leftToDNS || !nn.view.MayCall(spec.Project, &to.Spec) ||
-			nn.view.NameStaysInside(spec.Project, strings.TrimSuffix(name, "."+discovery.Zone))
+		return leftToDNS || nn.view.NameStaysInside(spec.Project, strings.TrimSuffix(name, "."+discovery.Zone))
 	})
 }
 
@@ -126,26 +132,37 @@ func (nn nodeNames) omittedHosts(spec appspec.Spec, overrides map[string]string)
 }
 
 // resolveIn returns the address that a client of the DNS server at the given address gets for a name.
-// project is that of the client's network, if it has its own. refusedBy is the service that the name
-// would lead to if the client's project could call it.
+// bridge is the caller of the client's network, if that is a project's. refusedBy is the service that the name
+// would lead to if the client could call it.
 //
 // If a container's host name is a name of its service, all those names lead to the container itself,
 // so that it can bind to them.
-func (nn nodeNames) resolveIn(project string, server, client netip.Addr, name string) (addr netip.Addr, found bool, refusedBy string) {
+func (nn nodeNames) resolveIn(
+	bridge fsm.Caller, server, client netip.Addr, name string,
+) (addr netip.Addr, found bool, refusedBy string) {
 	from, ownResolver := nn.clientSpec(server, client)
-	project = nn.view.CurrentProjectName(project)
-	if project != "" && from.Project != project { // it has asked another project's server
-		from, server = appspec.Spec{Project: project}, nn.discovery.DNSAddress()
+	if bridge.Project == "" {
+		bridge = fsm.CallerOf(&from)
+	} else if from.Project != bridge.Project { // it has asked another project's server
+		from, server = appspec.Spec{Project: bridge.Project}, nn.discovery.DNSAddress()
 	}
 	if ownResolver && from.HostnameIsOwnName() && slices.Contains(from.OwnNames(), name) && client.Is4() {
 		return client, true, ""
 	}
+
 	addr, found = nn.find(nn.view.WithProjectNames(from), server, name)
-	switch to := serviceAt(nn.view, nn.discovery.Address, addr); {
-	case !found || to == nil || to.Spec.Project == from.Project:
-	case nn.view.NameStaysInside(from.Project, name):
-		return netip.Addr{}, false, ""
-	case !nn.view.MayCall(from.Project, &to.Spec):
+	to := serviceAt(nn.view, nn.discovery.Address, addr)
+	if to == nil || to.Spec.Project != from.Project {
+		if nn.view.NameStaysInside(from.Project, name) {
+			return netip.Addr{}, false, ""
+		}
+		if peer := nn.view.NetworkPeer(bridge, name); peer != "" {
+			addr, found = nn.discovery.Find(peer)
+			return addr, found, ""
+		}
+	}
+
+	if to != nil && !mayCallFrom(nn.view, bridge, from.Name, &to.Spec) {
 		return netip.Addr{}, false, to.Name
 	}
 	return addr, found, ""

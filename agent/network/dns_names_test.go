@@ -81,7 +81,7 @@ func TestNamesDependOnTheProject(t *testing.T) {
 		{shared, unknown, "cache", address("cache")},
 		{shared, unknown, "kv.example.com", netip.Addr{}},
 	} {
-		if got, _, _ := names.resolveIn("", c.server, c.client, c.name); got != c.want {
+		if got, _, _ := names.resolveIn(fsm.Caller{}, c.server, c.client, c.name); got != c.want {
 			t.Errorf("%s for %s at %s = %s, want %s", c.name, c.client, c.server, got, c.want)
 		}
 	}
@@ -102,7 +102,7 @@ func TestHostsEntriesDependOnTheProject(t *testing.T) {
 				continue
 			}
 			got = append(got, name)
-			if byDNS, _, _ := names.resolveIn("", names.resolver(sv.Spec), netip.Addr{}, name); byDNS.String() != addr {
+			if byDNS, _, _ := names.resolveIn(fsm.Caller{}, names.resolver(sv.Spec), netip.Addr{}, name); byDNS.String() != addr {
 				t.Errorf("%s: %s is %s in /etc/hosts, and %s by DNS", service, name, addr, byDNS)
 			}
 		}

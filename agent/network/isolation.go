@@ -8,9 +8,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"orch/agent/network/firewall"
-	"orch/agent/runner/engine/docker"
 	"orch/fsm"
-	"orch/fsm/appspec"
 )
 
 // isolation returns what the firewall enforces of fsm.State.MayCall, or nil if no project is isolated.
@@ -19,44 +17,42 @@ func (n *Network) isolation() *firewall.Isolation {
 	if !v.HasIsolatedProject() {
 		return nil
 	}
-	iso := isolationOf(v, n.cfg.NodeID, n.projects.known.Load().byProject, n.Discovery.Address)
+	iso := isolationOf(v, n.cfg.NodeID, n.projects.known.Load().bySubnet, n.Discovery.Address)
 	own, _ := netip.ParseAddr(n.cfg.Addr) // behind NAT, the state has another address
 	iso.Nodes, iso.DefaultSubnets = append(n.Firewall.peerAddrs(), own), bridgeSubnets("docker0")
 	iso.PublicPorts = append(n.cfg.daemonPorts(), iso.PublicPorts...)
 	return iso
 }
 
-func isolationOf(v *fsm.State, self string, networks map[string]docker.Network, address func(number int) netip.Addr) *firewall.Isolation {
-	iso := &firewall.Isolation{}
-	allowed := map[string][]netip.Addr{} // by calling project, if that is isolated
-	for i := range v.Services {
-		sv := &v.Services[i]
-		var addrs []netip.Addr
+func isolationOf(
+	v *fsm.State, self string, bridges map[netip.Prefix]projectBridge, address func(number int) netip.Addr,
+) *firewall.Isolation {
+	addressesOf := func(sv *fsm.Service) (addrs []netip.Addr) {
 		for _, number := range append([]int{sv.AddressNumber}, sv.ReplicaAddresses...) {
 			if a := address(number); a.IsValid() {
 				addrs = append(addrs, a)
 			}
 		}
+		return addrs
+	}
 
-		for _, project := range append([]string{sv.Spec.Project}, sv.Spec.SharedWith...) {
-			if p, _ := v.Project(project); project == sv.Spec.Project || !p.Preview.NameWasListed {
-				allowed[project] = append(allowed[project], addrs...)
-			}
-		}
-
-		if v.IsIsolated(sv.Spec.Project) {
-			iso.Services = append(iso.Services, addrs...)
+	iso := &firewall.Isolation{}
+	for i := range v.Services {
+		if sv := &v.Services[i]; v.IsIsolated(sv.Spec.Project) {
+			iso.Services = append(iso.Services, addressesOf(sv)...)
 		}
 	}
 
 	callsAll := func(project string) bool { p, _ := v.Project(project); return project == "" || p.Settings.CallAll }
-	for _, project := range slices.Sorted(maps.Keys(networks)) {
-		network := networks[project]
-		project = v.CurrentProjectName(project)
-		if p, _ := v.Project(project); p.IsPreview() && !p.Preview.Rehearsal {
-			allowed[project] = append(allowed[project], allowed[appspec.PreviewsPrefix+p.Preview.Parent]...)
+	for _, subnet := range slices.SortedFunc(maps.Keys(bridges), netip.Prefix.Compare) {
+		bridge := bridges[subnet]
+		onBridge := bridge.callerIn(v)
+		from := firewall.Caller{Bridge: bridge.Bridge, Subnet: subnet, All: callsAll(onBridge.Project)}
+		from.Internal = onBridge.Networks.AllInternal()
+		for _, sv := range v.CallableServices(onBridge) {
+			from.Services = append(from.Services, addressesOf(sv)...)
 		}
-		iso.Callers = append(iso.Callers, firewall.Caller{Bridge: network.Bridge, Subnet: network.Subnet, All: callsAll(project), Services: allowed[project]})
+		iso.Callers = append(iso.Callers, from)
 	}
 
 	published := v.PortOwners()

@@ -51,7 +51,7 @@ func TestNamesFollowTheIsolation(t *testing.T) {
 	} {
 		from, _ := names.view.Service(c.from)
 		want, _ := names.discovery.Find(c.want)
-		if got, _, refusedBy := names.resolveIn("", names.resolver(from.Spec), netip.Addr{}, c.name); got != want || refusedBy != c.refusedBy {
+		if got, _, refusedBy := names.resolveIn(fsm.Caller{}, names.resolver(from.Spec), netip.Addr{}, c.name); got != want || refusedBy != c.refusedBy {
 			t.Errorf("%s in %s = %v, refused by %q; want %v, refused by %q", c.name, c.from, got, refusedBy, want, c.refusedBy)
 		}
 		for _, entry := range names.allHosts(from.Spec) {
@@ -61,22 +61,27 @@ func TestNamesFollowTheIsolation(t *testing.T) {
 		}
 	}
 	redis, _ := names.view.Service("redis")
-	if addr, found, _ := names.resolveIn("staging", names.resolver(redis.Spec), netip.MustParseAddr("172.16.0.2"), "client"); found {
+	if addr, found, _ := names.resolveIn(fsm.Caller{Project: "staging"}, names.resolver(redis.Spec), netip.MustParseAddr("172.16.0.2"), "client"); found {
 		t.Errorf("the DNS server of another project gives staging the address %v", addr)
 	}
+}
+
+func bridgeOf(from fsm.Caller) map[netip.Prefix]projectBridge {
+	bridge := projectBridge{docker.Network{Bridge: "docker0-ac1000"}, from}
+	return map[netip.Prefix]projectBridge{netip.MustParsePrefix("172.16.0.0/24"): bridge}
 }
 
 func TestFirewallGetsWhatMayCallAllows(t *testing.T) {
 	v := twoProjectState(t, append(stagingCommands(),
 		fsm.Place{Service: "staging-db", Number: 1, Node: "n1", Port: 8001}, fsm.Place{Service: "mail", Number: 1, Node: "n1", Port: 8002})...)
 	address := func(number int) netip.Addr { return netip.AddrFrom4([4]byte{169, 254, 32, byte(number)}) }
-	iso := isolationOf(v, "n1", map[string]docker.Network{"staging": {Bridge: "docker0-ac1000"}}, address)
+	iso := isolationOf(v, "n1", bridgeOf(fsm.Caller{Project: "staging"}), address)
 	if len(iso.Callers) != 1 || iso.Callers[0].All || !slices.Equal(iso.Ports, []uint16{8001}) {
 		t.Fatalf("isolation = %+v, want staging as the only caller, and the port 8001 isolated", iso)
 	}
 	for _, sv := range v.Services {
-		if got := slices.Contains(iso.Callers[0].Services, address(sv.AddressNumber)); got != v.MayCall("staging",
-			&sv.Spec) {
+		allowed := v.MayCall(fsm.Caller{Project: "staging"}, &sv.Spec)
+		if got := slices.Contains(iso.Callers[0].Services, address(sv.AddressNumber)); got != allowed {
 			t.Errorf("staging may reach the address of %s = %t, unlike MayCall", sv.Name, got)
 		}
 	}
@@ -96,7 +101,7 @@ func TestFirewallIgnoresAnEntryThatIsOlderThanThePreview(t *testing.T) {
 			SharedWith: []string{"wiki-pr"}}},
 		fsm.PutPreview{Parent: "wiki", Name: "pr"}, fsm.PutService{Spec: web})
 	address := func(number int) netip.Addr { return netip.AddrFrom4([4]byte{169, 254, 32, byte(number)}) }
-	iso := isolationOf(v, "n1", map[string]docker.Network{"wiki-pr": {Bridge: "docker0-ac1000"}}, address)
+	iso := isolationOf(v, "n1", bridgeOf(fsm.Caller{Project: "wiki-pr"}), address)
 	own, _ := v.Service(web.Name)
 	if got := iso.Callers[0].Services; !slices.Equal(got, []netip.Addr{address(own.AddressNumber)}) {
 		t.Errorf("the preview may reach %v, want only its own service", got)

@@ -21,18 +21,15 @@ import (
 	"orch/agent/runner/engine"
 	"orch/agent/runner/engine/docker"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
-// Each isolated project has a Docker network on each node that runs one of its containers. Its
-// subnet tells the node which project a connection comes from.
-
 const (
-	labelProject = "orch.project"
-	// networksDir, in the data directory, has a directory for each project's network. The node can
+	// networksDir, in the data directory, has a directory for each bridge of a project. The node can
 	// then serve its containers after a restart without asking the engine.
 	networksDir = "networks"
 	networkFile = "network.json"
-	// Each service of the project has a resolv.conf there, with its name between these.
+	// Each service on the bridge has a resolv.conf there, with its name between these.
 	resolvPrefix, resolvSuffix = "resolv-", ".conf"
 	// sweepInterval is the time between attempts to remove the networks that are no longer needed.
 	sweepInterval = 10 * time.Second
@@ -49,9 +46,9 @@ type projectNetworks struct {
 
 // networkSet is immutable.
 type networkSet struct {
-	byProject map[string]docker.Network
-	bySubnet  map[netip.Prefix]string
-	hasClosed bool // one is a rehearsal's
+	byKey     map[string]docker.Network // see bridgePlan
+	bySubnet  map[netip.Prefix]projectBridge
+	hasClosed bool
 }
 
 func openProjectNetworks(n *Network) *projectNetworks {
@@ -61,40 +58,42 @@ func openProjectNetworks(n *Network) *projectNetworks {
 	for _, file := range files {
 		var network docker.Network
 		if data, err := os.ReadFile(file); err == nil && json.Unmarshal(data, &network) == nil {
-			saved[network.Labels[labelProject]] = network
+			saved[bridgeKey(network)] = network
 		}
 	}
 	pn.publish(saved)
 	return pn
 }
 
-func (pn *projectNetworks) publish(byProject map[string]docker.Network) {
-	set := &networkSet{byProject: byProject, bySubnet: map[netip.Prefix]string{}}
-	for project, network := range byProject {
-		set.bySubnet[network.Subnet] = project
+func (pn *projectNetworks) publish(byKey map[string]docker.Network) {
+	set := &networkSet{byKey: byKey, bySubnet: map[netip.Prefix]projectBridge{}}
+	for _, network := range byKey {
+		set.bySubnet[network.Subnet] = newProjectBridge(network)
 		set.hasClosed = set.hasClosed || firewall.IsClosedBridge(network.Bridge)
 	}
 	pn.known.Store(set)
 }
 
-// projectAt returns the project whose network has an address.
-func (pn *projectNetworks) projectAt(addr netip.Addr) (project string, ok bool) {
-	subnet, _ := addr.Prefix(subnetBits)
-	project, ok = pn.known.Load().bySubnet[subnet]
-	return project, ok
+// bridgeAt returns the bridge of an isolated project that has an address.
+func (pn *projectNetworks) bridgeAt(addr netip.Addr) (bridge projectBridge, ok bool) {
+	subnet, _ := addr.Unmap().Prefix(subnetBits)
+	bridge, ok = pn.known.Load().bySubnet[subnet]
+	return bridge, ok
 }
 
-func (pn *projectNetworks) dirOf(project string) string {
-	return filepath.Join(pn.cfg.DataDir, networksDir, project)
+func (pn *projectNetworks) dirOf(key string) string {
+	return filepath.Join(pn.cfg.DataDir, networksDir, key)
 }
 
 func ownerLabels(cluster, node string) map[string]string {
 	return map[string]string{runner.LabelCluster: cluster, runner.LabelNode: node}
 }
 
-// JoinNetwork makes a container of an isolated project use that project's network. For any
+// JoinNetwork makes a container of an isolated project use the bridge of its networks. For any
 // container, it first waits for the firewall rules that isolate projects, and refuses a public host port.
-func (n *Network) JoinNetwork(ctx context.Context, service string, container *engine.Spec) error {
+func (n *Network) JoinNetwork(
+	ctx context.Context, service string, networks appspec.Networks, container *engine.Spec,
+) error {
 	if err := n.Firewall.checkNotForeign(ctx, container.HostPort); err != nil {
 		return err
 	}
@@ -115,67 +114,71 @@ func (n *Network) JoinNetwork(ctx context.Context, service string, container *en
 		return nil
 	}
 
-	network, err := n.projects.ensure(ctx, sv.Spec.Project)
-	if err == nil && closed {
-		err = n.closeNetwork(ctx, network, container)
-	}
+	plan := n.planBridge(v, sv.Spec.Project, networks)
+	network, err := n.projects.ensure(ctx, plan)
 	if err != nil {
 		return err
 	}
 
+	if closed {
+		if err := n.closeNetwork(ctx, network, container); err != nil {
+			return err
+		}
+	} else if plan.closed {
+		n.closeInternalNetwork(ctx, container)
+	}
+
 	container.Network = network.ID
-	return n.projects.mountResolvConf(sv.Spec.Project, container)
+	return n.projects.mountResolvConf(plan.key, container)
 }
 
-// ensure returns the network of a project. It asks the engine each time, because
+// ensure returns the network of a plan. It asks the engine each time, because
 // 'docker network prune' removes one that is not in use.
-func (pn *projectNetworks) ensure(ctx context.Context, project string) (network docker.Network, err error) {
+func (pn *projectNetworks) ensure(ctx context.Context, plan bridgePlan) (network docker.Network, err error) {
 	pn.mu.Lock()
 	defer pn.mu.Unlock()
 
 	cluster := pn.member.Identity.ClusterID()
 	labels := ownerLabels(cluster, pn.cfg.NodeID)
-	labels[labelProject] = project
+	labels[labelProject] = plan.caller.Project
 	for attempt := range createAttempts {
 		existing, listErr := pn.cfg.Engine.Networks(ctx, labels)
 		if listErr != nil {
 			return network, listErr
 		}
 
+		existing = slices.DeleteFunc(existing, func(n docker.Network) bool { return bridgeKey(n) != plan.key })
 		if len(existing) > 0 {
-			if network, err = pn.removeDuplicates(ctx, project, existing); err != nil {
+			if network, err = pn.removeDuplicates(ctx, plan.key, existing); err != nil {
 				return network, err
 			}
-			return network, pn.remember(project, network)
+			return network, pn.remember(plan.key, network)
 		}
 
-		network = docker.Network{Name: fmt.Sprintf("%s%s-%s-%.6s", docker.NetworkPrefix, project, pn.cfg.NodeID, cluster), Labels: labels}
-		if network.Subnet, err = pn.freeSubnet(ctx, attempt); err != nil {
-			return network, err
+		subnet, subnetErr := pn.freeSubnet(ctx, attempt)
+		if subnetErr != nil {
+			return network, subnetErr
 		}
 
-		network.Bridge = firewall.ProjectBridge(network.Subnet)
-		if pn.views.View().IsRehearsal(project) {
-			network.Bridge = firewall.ClosedBridge(pn.Discovery.Block(), network.Subnet)
-			network.NoMasquerade = true
-		}
+		network = plan.network(maps.Clone(labels), pn.Discovery.Block(), subnet)
+		network.Name = fmt.Sprintf("%s%s-%s-%.6s", docker.NetworkPrefix, plan.key, pn.cfg.NodeID, cluster)
 		if network, err = pn.cfg.Engine.CreateNetwork(ctx, network); err == nil {
-			pn.cfg.Logger.Info("project network created", "project", project, "subnet", network.Subnet)
-			return network, pn.remember(project, network)
+			pn.cfg.Logger.Info("project network created", "project", plan.caller.Project, "subnet", network.Subnet)
+			return network, pn.remember(plan.key, network)
 		}
 	}
 
 	return network, err
 }
 
-// removeDuplicates removes all but one of a project's networks, and returns that one. Before Docker 25, a creation
+// removeDuplicates removes all but one of the networks with a key, and returns that one. Before Docker 25, a creation
 // that is repeated after a timeout or a crash can leave two of one name, and no container can start on either.
 func (pn *projectNetworks) removeDuplicates(
-	ctx context.Context, project string, networks []docker.Network,
+	ctx context.Context, key string, networks []docker.Network,
 ) (docker.Network, error) {
 	kept := networks[0]
 	for _, extra := range networks[1:] {
-		if extra.ID == pn.known.Load().byProject[project].ID { // a container may be about to start on it
+		if extra.ID == pn.known.Load().byKey[key].ID { // a container may be about to start on it
 			kept, extra = extra, kept
 		}
 		if pn.cfg.Engine.RemoveNetwork(ctx, extra.ID) != nil { // the engine refuses if it is in use
@@ -184,22 +187,22 @@ func (pn *projectNetworks) removeDuplicates(
 			}
 			kept, extra = extra, kept
 		}
-		pn.cfg.Logger.Warn("duplicate project network removed", "project", project, "subnet", extra.Subnet)
+		pn.cfg.Logger.Warn("duplicate project network removed", "project", extra.Labels[labelProject], "subnet", extra.Subnet)
 	}
 	return kept, nil
 }
 
 // remember records a network in memory and on disk. The caller holds pn.mu.
-func (pn *projectNetworks) remember(project string, network docker.Network) error {
-	all := maps.Clone(pn.known.Load().byProject)
-	if all[project].ID == network.ID {
+func (pn *projectNetworks) remember(key string, network docker.Network) error {
+	all := maps.Clone(pn.known.Load().byKey)
+	if all[key].ID == network.ID {
 		return nil
 	}
 	data, _ := json.Marshal(network) // it has only strings
-	if err := errors.Join(os.MkdirAll(pn.dirOf(project), 0o700), disk.WriteAtomically(filepath.Join(pn.dirOf(project), networkFile), data)); err != nil {
-		return fmt.Errorf("save the network of project %s: %w", project, err)
+	if err := errors.Join(os.MkdirAll(pn.dirOf(key), 0o700), disk.WriteAtomically(filepath.Join(pn.dirOf(key), networkFile), data)); err != nil {
+		return fmt.Errorf("save network %s: %w", network.Name, err)
 	}
-	all[project] = network
+	all[key] = network
 	pn.publish(all)
 	pn.views.Store.Poke() // wakes the firewall
 	return nil
@@ -207,14 +210,14 @@ func (pn *projectNetworks) remember(project string, network docker.Network) erro
 
 // mountResolvConf makes a container ask the node's DNS server directly, as on the default bridge.
 // Docker's own server would answer for the host names of containers, and so bypass the proxy.
-func (pn *projectNetworks) mountResolvConf(project string, container *engine.Spec) error {
+func (pn *projectNetworks) mountResolvConf(key string, container *engine.Spec) error {
 	const target = "/etc/resolv.conf"
 	if len(container.DNS) == 0 || slices.ContainsFunc(container.Mounts, func(m engine.Mount) bool { return m.Target == target }) {
 		return nil
 	}
 	content := "search " + strings.Join(container.Search, " ") + "\nnameserver " + strings.Join(container.DNS, "\nnameserver ") + "\n"
 	name := resolvPrefix + container.Labels[runner.LabelService] + resolvSuffix
-	path, err := filepath.Abs(filepath.Join(pn.dirOf(project), name))
+	path, err := filepath.Abs(filepath.Join(pn.dirOf(key), name))
 	if old, _ := os.ReadFile(path); err == nil && string(old) != content {
 		err = disk.WriteAtomically(path, []byte(content))
 	}
@@ -237,7 +240,7 @@ func (pn *projectNetworks) removeUnusedResolvConfs() {
 	}
 }
 
-// RunProjectNetworks removes the networks of the projects that have no services, or sleep.
+// RunProjectNetworks removes the networks that no service needs.
 func (n *Network) RunProjectNetworks(ctx context.Context) error {
 	if n.cfg.Engine == nil || !n.member.Identity.WaitJoined(ctx) {
 		return nil
@@ -248,9 +251,10 @@ func (n *Network) RunProjectNetworks(ctx context.Context) error {
 
 	for synced := false; ctx.Err() == nil; {
 		v := n.views.View()
-		unneeded := func(project string) bool { return !needsNetwork(v, project) }
+		needed := n.neededBridges(v)
+		unneeded := func(key string) bool { return !needed[key] }
 		needsSync := !synced && v.HasIsolatedProject()
-		if needsSync || slices.ContainsFunc(slices.Collect(maps.Keys(n.projects.known.Load().byProject)), unneeded) {
+		if needsSync || slices.ContainsFunc(slices.Collect(maps.Keys(n.projects.known.Load().byKey)), unneeded) {
 			err := n.projects.sweep(ctx)
 			if synced = err == nil; !synced {
 				n.cfg.Logger.Debug("failed to update the project networks", "reason", err)
@@ -266,13 +270,6 @@ func (n *Network) RunProjectNetworks(ctx context.Context) error {
 	return nil
 }
 
-func needsNetwork(v *fsm.State, project string) bool {
-	p, _ := v.Project(project)
-	return p.Isolated && slices.ContainsFunc(v.Services, func(sv fsm.Service) bool {
-		return sv.Spec.Project == project && (!p.Preview.Sleep.Asleep || len(v.Rows(sv.Name)) > 0)
-	})
-}
-
 // sweep makes the recorded networks match the engine's, and removes those that are not needed.
 func (pn *projectNetworks) sweep(ctx context.Context) error {
 	pn.mu.Lock()
@@ -283,24 +280,24 @@ func (pn *projectNetworks) sweep(ctx context.Context) error {
 		return err
 	}
 
-	byProject := map[string][]docker.Network{}
+	byKey := map[string][]docker.Network{}
 	for _, network := range networks {
-		project := network.Labels[labelProject]
-		byProject[project] = append(byProject[project], network)
+		byKey[bridgeKey(network)] = append(byKey[bridgeKey(network)], network)
 	}
 
+	needed := pn.neededBridges(pn.views.View())
 	remaining := map[string]docker.Network{}
-	for project, existing := range byProject {
-		network, removeErr := pn.removeDuplicates(ctx, project, existing)
+	for key, existing := range byKey {
+		network, removeErr := pn.removeDuplicates(ctx, key, existing)
 		err = errors.Join(err, removeErr)
-		if needsNetwork(pn.views.View(), project) || pn.cfg.Engine.RemoveNetwork(ctx, network.ID) != nil { // it may still be in use
-			remaining[project], err = network, errors.Join(err, pn.remember(project, network))
+		if needed[key] || pn.cfg.Engine.RemoveNetwork(ctx, network.ID) != nil { // it may still be in use
+			remaining[key], err = network, errors.Join(err, pn.remember(key, network))
 		}
 	}
 
-	for project := range pn.known.Load().byProject {
-		if _, remains := remaining[project]; !remains {
-			err = errors.Join(err, os.RemoveAll(pn.dirOf(project)))
+	for key := range pn.known.Load().byKey {
+		if _, remains := remaining[key]; !remains {
+			err = errors.Join(err, os.RemoveAll(pn.dirOf(key)))
 		}
 	}
 

@@ -55,8 +55,8 @@ func TestUnusedDuplicateOfANetworkIsRemoved(t *testing.T) {
 		n.member = &cluster.Member{Identity: datadir.NewIdentityStore(nil, nil)}
 		n.cfg.Engine = engineWithDuplicates(t, c.inUse, removed)
 		n.cfg.Logger = slog.New(slog.DiscardHandler)
-		got, err := n.projects.ensure(t.Context(), "wiki")
-		recorded := n.projects.known.Load().byProject["wiki"]
+		got, err := n.projects.ensure(t.Context(), n.planBridge(n.views.View(), "wiki", nil))
+		recorded := n.projects.known.Load().byKey["wiki"]
 		if err != nil || got.ID != c.kept || recorded.ID != c.kept {
 			t.Errorf("%s: ensure = %q, %v, and recorded %q, want %q", name, got.ID, err, recorded.ID, c.kept)
 		}
@@ -74,7 +74,7 @@ func TestSweepRecordsTheDuplicateThatIsInUse(t *testing.T) {
 	n.cfg.Engine = engineWithDuplicates(t, []string{"extra"}, make(chan string, 2))
 	n.cfg.Logger = slog.New(slog.DiscardHandler)
 	err := n.projects.sweep(t.Context())
-	if recorded := n.projects.known.Load().byProject["wiki"]; err != nil || recorded.ID != "extra" {
+	if recorded := n.projects.known.Load().byKey["wiki"]; err != nil || recorded.ID != "extra" {
 		t.Errorf("sweep = %v, and recorded %q, want extra", err, recorded.ID)
 	}
 }
@@ -84,7 +84,7 @@ func TestSweepKeepsItsRecordIfNoDuplicateCanBeRemoved(t *testing.T) {
 	n.member = &cluster.Member{Identity: datadir.NewIdentityStore(nil, nil)}
 	n.cfg.Engine = engineWithDuplicates(t, []string{"extra", "wiki"}, nil)
 	err := n.projects.sweep(t.Context())
-	if recorded := n.projects.known.Load().byProject["wiki"]; err == nil || recorded.ID != "wiki" {
+	if recorded := n.projects.known.Load().byKey["wiki"]; err == nil || recorded.ID != "wiki" {
 		t.Errorf("sweep = %v, and recorded %q, want an error and wiki", err, recorded.ID)
 	}
 }

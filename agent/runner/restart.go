@@ -194,7 +194,7 @@ func (r *Runner) prepareRestart(ctx context.Context, row fsm.Container, revision
 	if r.cfg.JoinNetwork == nil {
 		return spec, nil
 	}
-	err = r.cfg.JoinNetwork(ctx, row.Service, &spec)
+	err = r.cfg.JoinNetwork(ctx, row.Service, revision.Spec.Networks, &spec)
 	return spec, err
 }
 

@@ -58,7 +58,7 @@ type Config struct {
 	ServiceBlock netip.Prefix
 	// JoinNetwork chooses the network for a container of a service, and may wait until it is ready. It
 	// may be nil.
-	JoinNetwork func(ctx context.Context, service string, container *Spec) error
+	JoinNetwork func(ctx context.Context, service string, networks appspec.Networks, container *Spec) error
 	VolumeDir   string // absolute; each volume is a subdirectory
 	FilesDir    string // absolute; each container's files are in a subdirectory
 	// PrepareVolumes returns an error if the container with this spec and number must not mount its

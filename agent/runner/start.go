@@ -144,7 +144,7 @@ func (r *Runner) prepareSpecAs(ctx context.Context, row fsm.Container, revision 
 	}
 
 	if err = r.copyBundles(ctx, &spec, revision); err == nil && r.cfg.JoinNetwork != nil {
-		err = r.cfg.JoinNetwork(ctx, row.Service, &spec)
+		err = r.cfg.JoinNetwork(ctx, row.Service, revision.Spec.Networks, &spec)
 	}
 
 	return spec, err

@@ -100,6 +100,8 @@ type Spec struct {
 	Separated Separated `json:"separated,omitzero" yaml:"separated,omitempty" level:"11"`
 	// SharedWith lists the other projects that may call the service; see fsm.State.MayCall.
 	SharedWith []string `json:"shared_with,omitempty" yaml:"shared_with,omitempty" level:"18"`
+	// Networks decide which services of an isolated project may call each other.
+	Networks Networks `json:"networks,omitempty" yaml:"networks,omitempty" level:"23"`
 	// Nodes lists the labels that a node must have to run its containers.
 	Nodes  map[string]string `json:"nodes,omitempty" yaml:"nodes,omitempty" level:"8"`
 	Files  []File            `json:"files,omitempty" yaml:"files,omitempty" level:"8"`

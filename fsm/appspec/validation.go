@@ -135,6 +135,7 @@ func (s Spec) Validate() error {
 	s.checkVolumes(check)
 	s.checkSeparated(check)
 	s.checkSharedWith(check)
+	s.checkNetworks(check)
 	s.checkEnv(check)
 	s.checkSecrets(check)
 

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -16,7 +17,23 @@ func checkProject(v *fsm.State, spec appspec.Spec, keepProject bool) error {
 		return fmt.Errorf("%w: service %s belongs to project %s: apply the file again, with --separate or --adopt",
 			fsm.ErrProjectConflict, spec.Name, owner)
 	}
-	return checkPlainNames(v, spec)
+	return cmp.Or(checkNetworks(v, spec), checkPlainNames(v, spec))
+}
+
+// checkNetworks refuses networks that would separate nothing.
+func checkNetworks(v *fsm.State, spec appspec.Spec) error {
+	if len(spec.Networks) == 0 {
+		return nil
+	}
+	if spec.Project == "" {
+		return fmt.Errorf("%w: networks: only the services of a project have networks: add 'project: NAME', or remove that key",
+			fsm.ErrProjectConflict)
+	}
+	if p, exists := v.Project(spec.Project); exists && !p.Isolated {
+		return fmt.Errorf("%w: networks: project %s is open, so all its services can call each other: "+
+			"run 'orchctl project isolate %[2]s' first, or remove that key", fsm.ErrProjectConflict, spec.Project)
+	}
+	return nil
 }
 
 func takeoverNote(v *fsm.State, spec appspec.Spec) string {

@@ -39,6 +39,8 @@ type Plan struct {
 	BackupLosses []string `json:"backup_losses,omitempty"`
 	// SharedUses are the hosts, volumes and host paths of other projects that the service begins to use.
 	SharedUses []fsm.SharedUse `json:"shared_uses,omitempty"`
+	// UnsharedNetworks are its external networks that connect no projects without --share.
+	UnsharedNetworks []fsm.UnsharedNetwork `json:"unshared_networks,omitempty"`
 	// ImageVolumes are the image's VOLUMEs that the spec does not store, and in which the service
 	// has no data yet. It is nil if the image's VOLUMEs are unknown.
 	ImageVolumes []string `json:"image_volumes,omitzero"`
@@ -117,6 +119,7 @@ func Service(v *fsm.State, spec appspec.Spec, image fsm.Image, restart bool, par
 
 	if v.AtLevel() >= fsm.ProjectLevel {
 		p.SharedUses = v.SharedUses(spec)
+		p.UnsharedNetworks = v.UnsharedNetworks(spec)
 	}
 
 	if !exists {

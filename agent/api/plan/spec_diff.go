@@ -103,7 +103,11 @@ func flattenSpec(s appspec.Spec) map[string]string {
 		out["env_set."+name] = v.Value
 	}
 
-	s.Files, s.Bundles, s.EnvSet = nil, nil, nil
+	if len(s.Networks) > 0 {
+		out["networks"] = describeNetworks(s.Networks)
+	}
+
+	s.Files, s.Bundles, s.EnvSet, s.Networks = nil, nil, nil, nil
 	b, err := json.Marshal(s)
 	var top map[string]json.RawMessage
 	if err == nil {
@@ -121,6 +125,29 @@ func flattenSpec(s appspec.Spec) map[string]string {
 	}
 
 	return out
+}
+
+// describeNetworks returns a text such as "back (internal), front".
+func describeNetworks(networks appspec.Networks) string {
+	var names []string
+	for _, n := range networks {
+		var options []string
+		if n.External {
+			options = append(options, "external")
+		}
+		if n.Internal {
+			options = append(options, "internal")
+		}
+		if n.MTU != 0 {
+			options = append(options, fmt.Sprintf("MTU %d", n.MTU))
+		}
+
+		if len(options) > 0 {
+			n.Name += " (" + strings.Join(options, ", ") + ")"
+		}
+		names = append(names, n.Name)
+	}
+	return strings.Join(names, ", ")
 }
 
 func flattenJSON(out map[string]string, path string, m map[string]json.RawMessage) {

@@ -48,18 +48,65 @@ func judgeCalls(v *fsm.State, all api.Calls) api.Calls {
 			merged.Open += c.Open
 		} else if exists {
 			c.CalleeProject, c.Allow = callee.Spec.Project, ""
-			if !v.MayCall(c.CallerProject, &callee.Spec) {
-				entry := c.CallerProject
-				if p, _ := v.Project(entry); p.Preview.NameWasListed {
-					entry = appspec.PreviewsPrefix + p.Preview.Parent
-				}
-				c.Allow = "shared_with: [" + strings.Join(append(slices.Clone(callee.Spec.SharedWith), entry), ", ") + "]"
+			if !allowsCall(v, c, &callee.Spec) {
+				c.Allow = lineThatAllows(v, c, &callee.Spec)
 			}
 			all.Calls = append(all.Calls, c)
 		}
 	}
 
 	return all
+}
+
+// allowsCall reports whether a state allows a recorded call.
+func allowsCall(v *fsm.State, c api.Call, callee *appspec.Spec) bool {
+	if caller, ok := v.Service(c.Caller); ok && caller.Spec.Project == c.CallerProject {
+		return v.ServiceMayCall(&caller.Spec, callee)
+	}
+	return v.MayCall(fsm.Caller{Project: c.CallerProject}, callee)
+}
+
+// lineThatAllows returns the line in the callee's spec that would allow a refused call.
+func lineThatAllows(v *fsm.State, c api.Call, callee *appspec.Spec) string {
+	if caller, _ := v.Service(c.Caller); c.CallerProject == callee.Project && len(caller.Spec.Networks) > 0 {
+		var names []string
+		for _, n := range append(slices.Clone(callee.Networks), caller.Spec.Networks[0]) {
+			names = append(names, n.Name)
+		}
+		return "networks: [" + strings.Join(names, ", ") + "]"
+	}
+
+	entry := c.CallerProject
+	if p, _ := v.Project(entry); p.Preview.NameWasListed {
+		entry = appspec.PreviewsPrefix + p.Preview.Parent
+	}
+	return "shared_with: [" + strings.Join(append(slices.Clone(callee.SharedWith), entry), ", ") + "]"
+}
+
+// newlyRefused returns those of the judged calls that are refused, but that the state before allows.
+func newlyRefused(before *fsm.State, judged []api.Call) []api.Call {
+	return slices.DeleteFunc(judged, func(c api.Call) bool {
+		callee, _ := before.Service(c.Callee)
+		return c.Allow == "" || !allowsCall(before, c, &callee.Spec)
+	})
+}
+
+// cutCalls returns the recorded calls that a change of specs forbids, once its rollouts have ended.
+func (s *Server) cutCalls(r *http.Request, before, after *fsm.State) []api.Call {
+	settled := *after
+	settled.Containers = nil
+
+	calls := judgeCalls(&settled, s.listCalls(r, fromAllNodes)).Calls
+	return slices.DeleteFunc(newlyRefused(before, calls), func(c api.Call) bool {
+		_, callerStays := after.Service(c.Caller)
+		callerIsRemoved := c.Caller != "" && !callerStays
+		return c.Last.IsZero() || callerIsRemoved || s.hidesCall(c)
+	})
+}
+
+// hidesCall reports whether the caller is outside the user's scope. The view has no callees outside it.
+func (s *Server) hidesCall(c api.Call) bool {
+	return s.scope != nil && s.scope.access().CheckProject(c.CallerProject) != nil
 }
 
 func later(a, b time.Time) time.Time {
@@ -85,9 +132,8 @@ func (s *Server) listCalls(r *http.Request, origin callOrigin) api.Calls {
 }
 
 func (s *Server) calls(w http.ResponseWriter, r *http.Request) {
-	// A scoped user's view has no other project's callees.
 	calls := judgeCalls(s.view(), s.listCalls(r, fromAllNodes))
-	calls.Calls = slices.DeleteFunc(calls.Calls, func(c api.Call) bool { return s.scope != nil && s.scope.access().CheckProject(c.CallerProject) != nil })
+	calls.Calls = slices.DeleteFunc(calls.Calls, s.hidesCall)
 	writeJSON(w, http.StatusOK, calls)
 }
 

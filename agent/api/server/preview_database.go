@@ -141,7 +141,7 @@ func leadsOutside(v *fsm.State, preview fsm.Project, spec appspec.Spec, hosts st
 		}
 
 		return slices.ContainsFunc(v.Services, func(sv fsm.Service) bool {
-			return sv.Spec.Project != preview.Name && v.MayCall(preview.Name, &sv.Spec) && mayResolveTo(v, name, sv)
+			return sv.Spec.Project != preview.Name && v.MayCall(fsm.Caller{Project: preview.Name}, &sv.Spec) && mayResolveTo(v, name, sv)
 		})
 	})
 }

@@ -56,7 +56,7 @@ func isolationPlan(before, after *fsm.State, p fsm.Project, calls api.Calls) api
 		Shared: sharedWithOthers(before, p.Name)}
 	for _, sv := range after.ProjectServices(p.Name) {
 		fromOutside := func(c api.Call) bool {
-			return c.Callee == sv.Name && c.CallerProject != p.Name && before.MayCall(c.CallerProject, &sv.Spec)
+			return c.Callee == sv.Name && c.CallerProject != p.Name && allowsCall(before, c, &sv.Spec)
 		}
 		if len(sv.Spec.Aliases) > 0 && slices.ContainsFunc(out.Cut.Calls, fromOutside) {
 			out.Warnings = append(out.Warnings, fmt.Sprintf("other projects must call %s by that name: its aliases (%s) will resolve only within the project",
@@ -64,10 +64,7 @@ func isolationPlan(before, after *fsm.State, p fsm.Project, calls api.Calls) api
 		}
 	}
 
-	out.Cut.Calls = slices.DeleteFunc(out.Cut.Calls, func(c api.Call) bool {
-		callee, _ := before.Service(c.Callee)
-		return c.Allow == "" || !before.MayCall(c.CallerProject, &callee.Spec)
-	})
+	out.Cut.Calls = newlyRefused(before, out.Cut.Calls)
 
 	for _, name := range p.OutsideNames {
 		out.Warnings = append(out.Warnings, fmt.Sprintf("the name %s will no longer lead to another project, because this project's file defines it", name))

@@ -159,6 +159,9 @@ func (s *Server) checkTogether(w http.ResponseWriter, r *http.Request, list spec
 
 	after := plan.StateWithout(v, distinct(r.URL.Query()["remove"]))
 	result := api.CheckResult{BackupLosses: before.BackupLosses(after)}
+	if r.URL.Query().Get("calls") == "1" {
+		result.CutCalls = s.cutCalls(r, before, after)
+	}
 	reply(w, result, s.wholeView().CheckLimits(commands...))
 }
 

@@ -72,6 +72,9 @@ func (c *documentChecker) checkValue(n *yaml.Node, def reflect.Value, path strin
 	if path == "depends_on" && n.Kind == yaml.SequenceNode {
 		expandDependencyList(n)
 	}
+	if path == "networks" && n.Kind == yaml.SequenceNode {
+		expandNetworkNames(n)
+	}
 	if jobCommandKeyRE.MatchString(path) {
 		if err := SplitCommand(n); err != nil {
 			c.rejectValue(n, path, "", err.Error())

@@ -16,6 +16,7 @@ func Normalize(spec appspec.Spec) appspec.Spec {
 		capabilities = append(capabilities, appspec.NormalCapability(c))
 	}
 	spec.Capabilities = capabilities
+	spec.Networks = sortedNetworks(spec.Networks)
 
 	// An empty list denies nobody, like none, and must not need a state level.
 	spec.Deny.Addresses = append([]string(nil), spec.Deny.Addresses...)

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 )
@@ -65,17 +66,19 @@ func (r *Redirect) CloseNetworks(ctx context.Context) error {
 	}
 
 	c.removed = false
+	iso := r.cfg.Isolation()
 	others := "! -i " + c.bridges + "+ -j RETURN"
+	exempt := append([]string{others}, internalRules(iso)...)
 	first := r.cfg.Listener.Addr() // it has the routes of all services, and every listener on all addresses
 	refuse := fmt.Sprintf("-j DNAT --to-destination %s:%d", first, refusedPort)
 	err := errors.Join(
-		c.routes.ensure(r.cfg.Isolation()),
-		c.forward.ensure(ctx, []string{others, "-m conntrack --ctdir REPLY -j RETURN", "-j DROP"}),
-		c.nat.ensure(ctx, []string{others,
+		c.routes.ensure(iso),
+		c.forward.ensure(ctx, append(slices.Clip(exempt), "-m conntrack --ctdir REPLY -j RETURN", "-j DROP")),
+		c.nat.ensure(ctx, append(slices.Clip(exempt),
 			fmt.Sprintf("-d %s -p tcp %s", first, refuse),
 			fmt.Sprintf("-d %s -p tcp -j RETURN", r.cfg.ServiceRange), // the other chains decide
 			fmt.Sprintf("-d %s -p udp --dport 53 -m socket -j RETURN", r.cfg.ServiceRange),
-			"-p tcp " + refuse, "-p udp " + refuse}))
+			"-p tcp "+refuse, "-p udp "+refuse)))
 
 	if _, statErr := os.Stat("/proc/sys/net/ipv6"); !errors.Is(statErr, os.ErrNotExist) {
 		err = errors.Join(err, c.inet6.ensure(ctx, []string{others, "-j DROP"}))
@@ -84,13 +87,26 @@ func (r *Redirect) CloseNetworks(ctx context.Context) error {
 	return err
 }
 
+// internalRules let the containers of an internal bridge reach each other, but not their gateway, which is this host.
+func internalRules(iso *Isolation) (out []string) {
+	if iso == nil {
+		return nil
+	}
+	for _, c := range iso.Callers {
+		if c.Internal {
+			out = append(out, fmt.Sprintf("%s -d %s -m addrtype ! --dst-type LOCAL -j RETURN", c.match(), c.Subnet))
+		}
+	}
+	return out
+}
+
 // remove keeps the rules while a closed bridge has a container, as it may after the node has left, or has been
 // restarted with --firewall off.
 func (c *closedChains) remove(ctx context.Context) error {
 	links, _ := net.Interfaces() // where that is not allowed, neither is iptables
 	for _, link := range links {
 		if strings.HasPrefix(link.Name, c.bridges) && link.Flags&net.FlagRunning != 0 {
-			return fmt.Errorf("a container of a rehearsal still runs on %s, so its rules stay", link.Name)
+			return fmt.Errorf("a container still runs on the closed network %s, so its rules stay", link.Name)
 		}
 	}
 	return errors.Join(c.nat.remove(ctx), c.forward.remove(ctx), c.inet6.remove(ctx), c.routes.remove())

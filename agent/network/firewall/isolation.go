@@ -41,7 +41,7 @@ type Isolation struct {
 	ClosedPorts []uint16
 }
 
-// Caller is the network of an isolated project, or one container on the default bridge.
+// Caller is a bridge of an isolated project, or one container on the default bridge.
 type Caller struct {
 	Bridge string // empty for the default bridge
 	Subnet netip.Prefix
@@ -49,6 +49,8 @@ type Caller struct {
 	// either, because another project may have that port before the rules have changed.
 	All      bool
 	Services []netip.Addr
+	// Internal is set for a closed bridge whose containers reach each other, as on Docker's internal networks.
+	Internal bool
 }
 
 // match selects a caller's packets. An interface cannot be forged, as a source address can.

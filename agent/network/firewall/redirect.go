@@ -107,7 +107,7 @@ func (r *Redirect) Run(ctx context.Context, changed <-chan struct{}) {
 		if checkAll {
 			iso = r.cfg.Isolation()
 			if err := r.CloseNetworks(ctx); err != nil && ctx.Err() == nil { // not in State: other projects are unaffected
-				r.cfg.Logger.Warn("failed to set the firewall rules of the rehearsals", "reason", err)
+				r.cfg.Logger.Warn("failed to set the firewall rules of the closed networks", "reason", err)
 			}
 
 			natErr = r.nat.ensure(ctx, r.natRules())

@@ -82,7 +82,7 @@ func (a *applier) applyPlans(specs []appspec.Spec, plans []Result) error {
 				return err
 			}
 		}
-		if plans[i].StoresMarks {
+		if plans[i].StoresMarks || a.onlySharesNetworks(plans[i]) {
 			if err := a.storeMarks(specs, plans, i); err != nil {
 				return err
 			}
@@ -154,7 +154,7 @@ func (a *applier) storeMarks(specs []appspec.Spec, plans []Result, i int) error 
 	ctx, cancel := a.requestContext()
 	defer cancel()
 
-	o := api.ApplyOptions{Base: plans[i].Base, KeepImage: true, KeepProject: true}
+	o := api.ApplyOptions{Base: plans[i].Base, KeepImage: true, KeepProject: true, Share: a.share}
 	if err := a.client.Apply(ctx, specs[i], o); err != nil {
 		return fmt.Errorf("service %s: %w", plans[i].Service, err)
 	}

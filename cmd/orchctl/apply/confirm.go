@@ -49,6 +49,7 @@ func (a *applier) showPlans(plans []Result) error {
 
 	a.noteAwaitedProtections(plans)
 	a.noteIsolation()
+	a.printNetworkNotes(plans)
 	for _, p := range plans { // below all plans, where they are seen at the prompt
 		if len(p.NotInFile) > 0 {
 			cli.PrintLine(a.Stdout, "note: services of the project that are not in this file, and left as they are: %s",

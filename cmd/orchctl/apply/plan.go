@@ -31,6 +31,8 @@ type Result struct {
 	NotInFile []string `json:"not_in_file,omitempty"`
 	// OtherWriters warns of each service outside the file whose volume this one begins to write to.
 	OtherWriters []string `json:"other_writers,omitempty"`
+	// CutCalls are the recent calls from or to the service that the file forbids.
+	CutCalls []api.Call `json:"cut_calls,omitempty"`
 	// Rehearsal is set, in the first plan, if the deployment was rehearsed.
 	Rehearsal *rehearsalResult `json:"rehearsal,omitempty"`
 	// TakeOver is set, in the first plan, by --take-over.
@@ -87,6 +89,10 @@ func (a *applier) plan(file specFile, specs []appspec.Spec, volumes imageVolumes
 	}
 
 	if err := a.planBackupsTogether(specs, plans); err != nil {
+		return nil, nil, err
+	}
+
+	if err := a.planCutCalls(specs, plans); err != nil {
 		return nil, nil, err
 	}
 

@@ -1,29 +1,115 @@
 package compose
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
+
+	"github.com/compose-spec/compose-go/v2/types"
+
+	"orch/fsm/appspec"
 )
 
-// checkNetworks reports what the file's networks do beyond connecting its services.
+// mtuOption is the option of Docker's bridge driver that sets a network's MTU.
+const mtuOption = "com.docker.network.driver.mtu"
+
+// checkNetworks reports the settings of the file's networks that the cluster cannot honor.
 func (cr *converter) checkNetworks() {
-	separated, internal := false, false
 	for _, n := range cr.network {
 		for _, name := range slices.Sorted(maps.Keys(n.Networks)) {
 			cr.checkNetwork(n, name)
 		}
-		internal = internal || cr.onlyInternal(n)
-		separated = separated || slices.ContainsFunc(cr.network, func(o *serviceNetwork) bool { return !shareNetwork(n, o) })
 	}
-	const text = "networks do not isolate services here: every service of the project can reach every other"
+
+	i := slices.IndexFunc(cr.network, cr.isInOpenProject)
 	switch {
-	case internal:
-		cr.explain(text+", and hosts outside the cluster despite 'internal: true'", "networks")
-	case separated:
-		cr.explain(text, "networks")
+	case !cr.networksMatter():
+	case i >= 0:
+		cr.explain(fmt.Sprintf("ignored, because the project is open: its services reach each other, the internet and other "+
+			"open projects; run 'orchctl project isolate %s', and apply this file again", cr.projectOf(cr.network[i])), "networks")
+	case !cr.hasSafeDefaults():
+		cr.addNote("ignored, so every service reaches the others and the internet: "+applyAfterUpgrade, "networks")
 	}
+}
+
+func (cr *converter) projectOf(n *serviceNetwork) string {
+	own, _ := n.extension["project"].(string)
+	return cmp.Or(own, cr.project.Name)
+}
+
+func (cr *converter) isInOpenProject(n *serviceNetwork) bool {
+	return !cr.input.Preview && slices.Contains(cr.cluster.OpenProjects, cr.projectOf(n))
+}
+
+// networksMatter reports whether the file's networks do more than connect all its services.
+func (cr *converter) networksMatter() bool {
+	separates := func(n *serviceNetwork) bool {
+		return slices.ContainsFunc(cr.network, func(o *serviceNetwork) bool { return !cr.networksOf(n).Overlap(cr.networksOf(o)) })
+	}
+	return slices.ContainsFunc(cr.network, func(n *serviceNetwork) bool {
+		own := cr.networksOf(n)
+		return own.AllInternal() || own.MTU() != 0 || own.HasExternal() || separates(n)
+	})
+}
+
+// networksOf returns the networks of a service as a spec has them.
+func (cr *converter) networksOf(n *serviceNetwork) (networks appspec.Networks) {
+	for _, key := range slices.Sorted(maps.Keys(n.Networks)) {
+		if network := cr.convertNetwork(key); !slices.Contains(networks, network) { // two keys may have one name
+			networks = append(networks, network)
+		}
+	}
+	if len(networks) == 0 { // it has a network_mode
+		return appspec.Networks{{Name: appspec.DefaultNetwork}}
+	}
+	return networks
+}
+
+// convertNetwork converts the network with a key. One that has its own name is external too, because under
+// Compose every project that gives this name gets the same network.
+func (cr *converter) convertNetwork(key string) appspec.Network {
+	config := cr.project.Networks[key]
+	network := appspec.Network{Name: key, Internal: config.Internal}
+	network.MTU, _ = strconv.Atoi(config.DriverOpts[mtuOption]) // checkNetwork reports another value
+
+	if hasOwnName := config.Name != "" && config.Name != cr.project.Name+"_"+key; hasOwnName || bool(config.External) {
+		network.Name, network.External = cmp.Or(config.Name, key), true
+	}
+	return network
+}
+
+// convertNetworks writes a service's networks to its draft. Without them it is on all networks of its project,
+// which is right for a file that has just one.
+func (cr *converter) convertNetworks(n *serviceNetwork, d specDraft) {
+	if cr.hasSafeDefaults() && !cr.isInOpenProject(n) && !cr.hasOnlyPlainNetwork() {
+		d.set(cr.lines.lineOf(n.at("networks")...), cr.networksOf(n), "networks")
+	}
+}
+
+// hasOnlyPlainNetwork reports whether the specs need no networks. A network other than the default is still named,
+// because another project may join it, unless that would replace running containers.
+func (cr *converter) hasOnlyPlainNetwork() bool {
+	keys := map[string]bool{}
+	for _, services := range []types.Services{cr.project.Services, cr.project.DisabledServices, cr.selection.whole} {
+		for _, s := range services {
+			for key := range s.Networks {
+				keys[key] = true
+			}
+		}
+	}
+	if len(keys) != 1 {
+		return len(keys) == 0
+	}
+
+	key := slices.Collect(maps.Keys(keys))[0]
+	if cr.convertNetwork(key) != (appspec.Network{Name: key}) {
+		return false
+	}
+	runsWithout := func(n *serviceNetwork) bool { return n.running.Name != "" && len(n.running.Networks) == 0 }
+	return key == appspec.DefaultNetwork || slices.ContainsFunc(cr.network, runsWithout)
 }
 
 func (cr *converter) checkNetwork(n *serviceNetwork, name string) {
@@ -34,10 +120,20 @@ func (cr *converter) checkNetwork(n *serviceNetwork, name string) {
 			n.at("networks", name)...)
 	case network.Driver == "host" || network.Name == "host":
 		cr.refuseIfNew(n, "a container cannot use the node's network: remove this network, and publish the service's ports", n.at("networks", name)...)
-	case bool(network.External) && cr.hasProjects() && !cr.noted["external network"]:
-		cr.noted["external network"] = true
-		cr.explain(fmt.Sprintf("an external network connects no projects: if either is isolated, a service that this project calls needs 'x-orch: {shared_with: [%s]}', "+
-			"and one of this file needs the name of the project that calls it there", cr.project.Name), "networks", name)
+	case bool(network.External) && cr.hasSafeDefaults() && !cr.isInOpenProject(n) && !cr.noted["network "+name]:
+		cr.noted["network "+name] = true
+		text := "connects this project with other isolated projects only after an unscoped user has applied it with --share"
+		if cr.input.Preview {
+			text = "connects a preview with no other project"
+		}
+		cr.explain(text, "networks", name)
+	}
+
+	if mtu, isSet := network.DriverOpts[mtuOption]; isSet && !cr.noted["mtu "+name] {
+		cr.noted["mtu "+name] = true
+		if _, err := strconv.Atoi(mtu); err != nil {
+			cr.refuseIfNew(n, fmt.Sprintf("%s: expected a number such as 1400, got %q", mtuOption, mtu), "networks", name, "driver_opts")
+		}
 	}
 
 	settings := n.Networks[name]
@@ -52,25 +148,6 @@ func (cr *converter) checkNetwork(n *serviceNetwork, name string) {
 				n.at("networks", name, key)...)
 		}
 	}
-}
-
-// onlyInternal reports whether Compose would cut a service off from the outside.
-func (cr *converter) onlyInternal(n *serviceNetwork) bool {
-	for name := range n.Networks {
-		if !cr.project.Networks[name].Internal {
-			return false
-		}
-	}
-	return len(n.Networks) > 0
-}
-
-func shareNetwork(a, b *serviceNetwork) bool {
-	for name := range a.Networks {
-		if _, shared := b.Networks[name]; shared {
-			return true
-		}
-	}
-	return len(a.Networks) == 0 || len(b.Networks) == 0 // network_mode is reported separately
 }
 
 // udpPorts are the conventional ports of StatsD and Jaeger's agent.

@@ -86,7 +86,7 @@ func (cr *converter) readMappings(n *serviceNetwork) {
 		}
 	}
 
-	if !n.earlier && !n.routed() && len(n.mappings) > 0 && cr.onlyInternal(n) {
+	if !n.earlier && !n.routed() && len(n.mappings) > 0 && cr.networksOf(n).AllInternal() {
 		cr.addNote("not published, as with Compose, because all networks of the service are internal", n.at("ports")...)
 		n.mappings = nil
 	}

@@ -124,6 +124,8 @@ func (cr *converter) convertNetworking(s types.ServiceConfig, d specDraft) strin
 		d.set(line, n.protocol, "protocol")
 	}
 
+	cr.convertNetworks(n, d)
+
 	checkType := appspec.HealthNone
 	if n.surelyListens() {
 		checkType = appspec.HealthTCP

@@ -157,8 +157,9 @@ func TestNetworkingErrors(t *testing.T) {
 func TestNetworkingNotes(t *testing.T) {
 	for services, want := range map[string]string{
 		"a: {image: x, networks: [m, n]}|b: {image: x, networks: [n]}|^networks: {m: {}, n: {}}": "",
-		"a: {image: x, networks: [m]}|b: {image: x, networks: [n]}|^networks: {m: {}, n: {}}":    "do not isolate",
-		"a: {image: x, networks: [n]}|^networks: {n: {internal: true}}":                          "despite 'internal: true'",
+		"a: {image: x, networks: [m]}|b: {image: x, networks: [n]}|^networks: {m: {}, n: {}}":    "",
+		"a: {image: x, networks: [n]}|^networks: {n: {internal: true}}":                          "",
+		"a: {image: x, networks: [n]}|^networks: {n: {external: true}}":                          "--share",
 		"a: {image: x, networks: {default: {ipv4_address: 172.20.0.2}}}":                         "",
 		"a: {image: x, expose: [514/udp]}":                                                       "only TCP",
 		"a: {image: x}|b: {image: x, command: 'udp://a:514'}":                                    "only TCP",

@@ -300,5 +300,6 @@ func (p *installation) callers() ([]api.ServiceStatus, error) {
 	}
 	slices.SortFunc(rules.Projects, func(a, b fsm.Project) int { return strings.Compare(a.Name, b.Name) })
 	db, services := p.specs[dbService], slices.Clone(p.overview.Status.Services)
-	return slices.DeleteFunc(services, func(s api.ServiceStatus) bool { return !rules.MayCall(s.Project, &db) }), err
+	mayNotCall := func(s api.ServiceStatus) bool { return !rules.MayCall(fsm.Caller{Project: s.Project}, &db) }
+	return slices.DeleteFunc(services, mayNotCall), err
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,6 +29,8 @@ type Network struct {
 	Labels map[string]string `json:"Labels"`
 	// NoMasquerade makes CreateNetwork turn off source NAT, so that other hosts cannot reply to its containers.
 	NoMasquerade bool `json:"-"`
+	// MTU is what CreateNetwork sets, unless it is 0.
+	MTU int `json:"-"`
 }
 
 // NetworkPrefix must begin the name of a network that containers join, for Container.Addr to be set.
@@ -67,7 +70,7 @@ func (d *Engine) Networks(ctx context.Context, labels map[string]string) ([]Netw
 	return out, nil
 }
 
-// CreateNetwork creates a network and returns it with its ID. It gets the MTU of the default bridge,
+// CreateNetwork creates a network and returns it with its ID. Without an MTU, it gets that of the default bridge,
 // which Docker does not pass on by itself.
 func (d *Engine) CreateNetwork(ctx context.Context, n Network) (Network, error) {
 	// The engine finishes a canceled request. Before Docker 25, a repeat meanwhile creates a second network of that
@@ -83,8 +86,10 @@ func (d *Engine) CreateNetwork(ctx context.Context, n Network) (Network, error) 
 	if n.NoMasquerade {
 		options[optionMasquerade] = "false"
 	}
-	if standard, err := d.api().NetworkInspect(ctx, network.NetworkBridge, network.InspectOptions{}); err == nil && standard.Options[optionMTU] != "" {
-		options[optionMTU] = standard.Options[optionMTU]
+	if n.MTU != 0 {
+		options[optionMTU] = strconv.Itoa(n.MTU)
+	} else if mtu := d.configuredMTU(ctx); mtu != "" {
+		options[optionMTU] = mtu
 	}
 
 	created, err := d.api().NetworkCreate(ctx, n.Name, network.CreateOptions{
@@ -97,6 +102,17 @@ func (d *Engine) CreateNetwork(ctx context.Context, n Network) (Network, error) 
 
 	n.ID = created.ID
 	return n, nil
+}
+
+// configuredMTU returns the MTU of the default bridge, or "" if that is Docker's default. Copying the default
+// would override the engine's default-network-opts.
+func (d *Engine) configuredMTU(ctx context.Context) string {
+	const dockerDefault = "1500"
+	standard, err := d.api().NetworkInspect(ctx, network.NetworkBridge, network.InspectOptions{})
+	if err != nil || standard.Options[optionMTU] == dockerDefault {
+		return ""
+	}
+	return standard.Options[optionMTU]
 }
 
 // RemoveNetwork removes a network. It fails while a running container uses it, and succeeds if it

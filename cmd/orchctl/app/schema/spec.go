@@ -86,6 +86,7 @@ func addShortForms(keys map[string]*jsonschema.Schema) {
 		keys[key].Items = anyScalar()
 	}
 	allowTypes(keys["jobs"].AdditionalProperties.Properties["command"], "string", "number", "boolean")
+	allowTypes(keys["networks"].Items, "string", "number", "boolean")
 	ulimit := keys["ulimits"].AdditionalProperties
 	allowTypes(ulimit, "integer")
 	allowStrings(ulimit, numberPattern, "a number, or soft and hard")

@@ -11,17 +11,16 @@ import (
 	"orch/agent/runner/engine/docker"
 )
 
-// A rehearsal has a closed network. What its containers may reach follows from that network, which this node
-// keeps on disk, and not from the state, which may be out of date after a restart.
+// A rehearsal has closed networks, and so has a service whose networks are all internal. What its containers may reach
+// follows from that network, which this node keeps on disk, and not from the state, which may be out of date.
 
-// IsClosed reports whether an address is on the network of a rehearsal.
+// IsClosed reports whether an address is on a closed network.
 func (n *Network) IsClosed(addr netip.Addr) bool {
-	set := n.projects.known.Load()
-	if !set.hasClosed {
+	if !n.projects.known.Load().hasClosed {
 		return false
 	}
-	subnet, _ := addr.Unmap().Prefix(subnetBits)
-	return firewall.IsClosedBridge(set.byProject[set.bySubnet[subnet]].Bridge)
+	bridge, _ := n.projects.bridgeAt(addr)
+	return firewall.IsClosedBridge(bridge.Bridge)
 }
 
 // CheckClosable returns why this node cannot close a network, or nil.
@@ -47,4 +46,13 @@ func (n *Network) closeNetwork(ctx context.Context, network docker.Network, cont
 		return fmt.Errorf("close the network of the rehearsal: %w", err)
 	}
 	return nil
+}
+
+// closeInternalNetwork is closeNetwork for a service whose networks are all internal. A failure does not stop the
+// container: the rules are set again within seconds, and without masquerading it gets no reply from the internet.
+func (n *Network) closeInternalNetwork(ctx context.Context, container *engine.Spec) {
+	container.DNS = container.DNS[:min(1, len(container.DNS))] // the others are the host's
+	if err := n.Redirect.rules.CloseNetworks(ctx); err != nil {
+		n.cfg.Logger.Warn("failed to set the firewall rules of an internal network", "reason", err)
+	}
 }

@@ -85,9 +85,9 @@ func TestRehearsalCallsOnlyItselfAndHasNoOtherCaller(t *testing.T) {
 		}
 	}
 	address := func(number int) netip.Addr { return netip.AddrFrom4([4]byte{169, 254, 32, byte(number)}) }
-	iso := isolationOf(v, "n1", n.projects.known.Load().byProject, address)
+	iso := isolationOf(v, "n1", n.projects.known.Load().bySubnet, address)
 	own, _ := v.Service("wiki-r-web")
-	if c := iso.Callers[1]; c.All || !slices.Equal(c.Services, []netip.Addr{address(own.AddressNumber)}) {
+	if c := iso.Callers[0]; c.All || !slices.Equal(c.Services, []netip.Addr{address(own.AddressNumber)}) {
 		t.Errorf("the rehearsal = %+v, want it to reach only its own service", c)
 	}
 	if !slices.Equal(iso.ClosedPorts, []uint16{8002}) {
@@ -105,7 +105,7 @@ func TestNodeWithoutRulesRefusesOnlyRehearsals(t *testing.T) {
 	} {
 		n := restartedNetwork(t, twoProjectState(t, rehearsalCommands()...))
 		configure(n)
-		join := func(service string) error { return n.JoinNetwork(t.Context(), service, &engine.Spec{}) }
+		join := func(service string) error { return n.JoinNetwork(t.Context(), service, nil, &engine.Spec{}) }
 		if err := join("wiki-r-web"); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("the rehearsal's container: err = %v, want %q", err, want)
 		}
