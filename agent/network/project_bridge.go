@@ -27,7 +27,7 @@ type bridgePlan struct {
 	caller fsm.Caller
 	// key names the bridge among those of the node: PROJECT, or PROJECT.HASH for a set of networks.
 	key string
-	// closed is set if the firewall lets its containers reach only service addresses.
+	// closed is set if the firewall lets its containers reach nothing beyond this node.
 	closed bool
 }
 

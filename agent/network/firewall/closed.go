@@ -87,14 +87,15 @@ func (r *Redirect) CloseNetworks(ctx context.Context) error {
 	return err
 }
 
-// internalRules let the containers of an internal bridge reach each other, but not their gateway, which is this host.
+// internalRules let the containers of an internal bridge reach each other and this host, as under Docker.
 func internalRules(iso *Isolation) (out []string) {
 	if iso == nil {
 		return nil
 	}
 	for _, c := range iso.Callers {
 		if c.Internal {
-			out = append(out, fmt.Sprintf("%s -d %s -m addrtype ! --dst-type LOCAL -j RETURN", c.match(), c.Subnet))
+			out = append(out, fmt.Sprintf("%s -d %s -j RETURN", c.match(), c.Subnet),
+				c.match()+" -m addrtype --dst-type LOCAL -j RETURN")
 		}
 	}
 	return out

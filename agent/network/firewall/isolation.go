@@ -49,7 +49,7 @@ type Caller struct {
 	// either, because another project may have that port before the rules have changed.
 	All      bool
 	Services []netip.Addr
-	// Internal is set for a closed bridge whose containers reach each other, as on Docker's internal networks.
+	// Internal is set for a closed bridge whose containers still reach each other and this host.
 	Internal bool
 }
 

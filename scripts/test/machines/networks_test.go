@@ -13,12 +13,12 @@ import (
 )
 
 // wantReach has what each service of the e2e tests' testdata/networks reaches by name under Compose, as
-// TestNetworksAsUnderCompose shows. The alias orders leads to shop/api too.
+// TestNetworksAsUnderCompose shows.
 var wantReach = map[string]string{
 	"shop/proxy":  "blog/reader host outside shop/api shop/proxy shop/web",
 	"shop/web":    "blog/reader host outside shop/api shop/db shop/proxy shop/web shop/worker",
-	"shop/db":     "shop/db shop/web shop/worker",
-	"shop/worker": "shop/db shop/web shop/worker",
+	"shop/db":     "host shop/db shop/web shop/worker",
+	"shop/worker": "host shop/db shop/web shop/worker",
 	"shop/api":    "blog/posts blog/reader host outside shop/api shop/proxy shop/web",
 	"shop/tool":   "host outside shop/tool",
 	"blog/posts":  "blog/db blog/posts host outside shop/api",
@@ -146,7 +146,7 @@ func (s *scenario) probeFrom(c networkContainer, targets []string) (servers []st
 	script := s.shell("cat scripts/test/e2e/testdata/networks/probe.sh")
 	out, err := testcluster.Docker(s.ctx, slices.Concat(
 		[]string{"exec", c.machine.Name, "docker", "exec", c.id, "sh", "-c", script, "probe"}, targets)...)
-	return slices.Compact(strings.Fields(out)), err
+	return strings.Fields(out), err
 }
 
 func (s *scenario) waitForReach(targets []string) {

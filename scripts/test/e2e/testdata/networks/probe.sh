@@ -3,4 +3,4 @@
 # Prints, in one line, what those servers respond that accept a connection.
 for target; do
 	timeout 4 nc -w 3 "${target%:*}" "${target##*:}" </dev/null 2>/dev/null &
-done | sort | xargs
+done | sort -u | xargs
