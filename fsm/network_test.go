@@ -122,10 +122,23 @@ var networkSampleSpec = appspec.Spec{
 
 var networkSampleSettings = ProjectSettings{SharedNetworks: []string{"proxy"}}
 
+var networkSampleProject = Project{
+	Name: "shop", Isolated: true, Settings: networkSampleSettings, PlainNames: true, FormerName: "store",
+}
+
+var exposedSampleUser = User{Name: "ann", Role: RoleDeploy, Key: "k", By: "bob", ExposedTo: "bob"}
+
+// networkSamples cover what closes a cluster by default: isolation, networks and the revocation of admins.
 func networkSamples() map[string]Command {
 	return map[string]Command{
-		"180-put-project-level-23-networks": PutProject{Name: "shop", Settings: networkSampleSettings},
-		"05-put-service-level-23-networks":  PutService{Spec: networkSampleSpec},
+		"180-put-project-level-23-networks":        PutProject{Name: "shop", Settings: networkSampleSettings},
+		"05-put-service-level-23-networks":         PutService{Spec: networkSampleSpec},
+		"05-put-service-level-23-isolate-new":      PutService{Spec: appspec.Spec{Name: "web", Project: "shop"}, IsolateNew: true},
+		"182-define-names-level-23-isolate-new":    DefineNames{Project: "shop", IsolateNew: true},
+		"186-adopt-project":                        AdoptProject{Name: "store", From: "shop", By: "alice"},
+		"243-restore-project-level-23-plain-names": RestoreProject{Project: networkSampleProject},
+		"32-grant-level-23-exposed":                Grant{User: exposedSampleUser},
+		"33-revoke-level-23-token":                 Revoke{Name: "bob", Token: &JoinToken{Digest: "d1", Secret: []byte{1}}},
 	}
 }
 
@@ -133,5 +146,5 @@ func networkSnapshot() *State {
 	revision := Revision{Number: 1, Build: 1, Spec: networkSampleSpec}
 	return &State{Level: SafeDefaultsLevel, Applied: 9,
 		Services: []Service{{Name: "mail", Spec: networkSampleSpec, Revisions: []Revision{revision}}},
-		Projects: []Project{{Name: "shop", Isolated: true, Settings: networkSampleSettings}}}
+		Projects: []Project{networkSampleProject}, Trust: Trust{Users: []User{exposedSampleUser}}}
 }

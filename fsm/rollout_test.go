@@ -224,7 +224,7 @@ func TestRevisionsAreBounded(t *testing.T) {
 func TestSameContainers(t *testing.T) {
 	inPlace := []string{"Ready", "Pull", "PortBase", "Hosts", "Routes", "Scale", "Rollout", "Turn", "Uncounted", "ExposeInternal", "DebugHeaders", "StripPrefix", "Private", "PublicPort", "Ports", "Aliases", "SharedWith", "Nodes", "Project", "Headers", "Redirect", "Page", "Before", "BeforeTimeout", "TaskEntrypoint", "Jobs", "Restart", "DependsOn", "MaxBody", "Timeout", "Drain", "Grace", "Source"}
 	inPlace = append(inPlace, "Compress", "Sticky", "Allow", "BasicAuth", "RateLimit", "Alert", "KeepAlive", "MaxInFlight")
-	inPlace = append(inPlace, "Deny")
+	inPlace = append(inPlace, "Deny", "ClientAddress")
 	base := samples()["05-put-service-level-7"].(PutService).Spec
 	base.SecretEnv = samples()["05-put-service-secret"].(PutService).Spec.SecretEnv
 	base.Command, base.SecretArgs = composeLevelSpec().Command, composeLevelSpec().SecretArgs
@@ -245,6 +245,7 @@ func TestSameContainers(t *testing.T) {
 	base.KeepAlive, base.MaxInFlight = new(false), 8
 	base.Deny = sampleDenyRules()
 	base.TaskEntrypoint = []string{"/entry"}
+	base.Networks, base.ClientAddress = networkSampleSpec.Networks, new(false)
 	traffic := trafficLevelSpec()
 	base.Compress, base.Sticky, base.Allow, base.BasicAuth, base.RateLimit = true, true, traffic.Allow, traffic.BasicAuth, traffic.RateLimit
 	base.ExtraHosts, base.DNSSearch, base.GroupAdd = []string{"ldap:10.0.0.7"}, []string{"corp.example"}, []string{"video"}

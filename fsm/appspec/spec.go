@@ -88,7 +88,7 @@ type Spec struct {
 	PublicPort int `json:"public_port,omitempty" yaml:"public_port,omitempty" level:"8"`
 	// Ports are TCP ports that every node forwards to the containers.
 	Ports []PublishedPort `json:"ports,omitempty" yaml:"ports,omitempty" level:"13"`
-	// ClientAddress says whether containers see the client's own address on the published TCP ports.
+	// ClientAddress set to false hides the clients' addresses on the published TCP ports; see fsm.KeepsClientAddress.
 	ClientAddress *bool `json:"client_address,omitempty" yaml:"client_address,omitempty" level:"23"`
 	// Aliases are further names by which containers reach the service.
 	Aliases []string `json:"aliases,omitempty" yaml:"aliases,omitempty" level:"13"`

@@ -116,7 +116,7 @@ func (cr *converter) notePlainTCP(n *serviceNetwork) {
 	knownPort := tcpPorts[n.port] || slices.Contains(grpcPorts, n.port) || appspec.IsDebugPort(n.port)
 	knownProtocol := knownPort || statefulImages.has(n.Image) || slices.Contains(tcpImages, imageBaseName(n.Image))
 	if !knownProtocol && (n.running.Name == "" || n.looksLikeWeb(m)) {
-		cr.addNote("proxied as plain TCP, so the program sees a node's address for every client and gets no X-Forwarded-For; "+
+		cr.addNote("proxied as plain TCP, so the program gets no X-Forwarded-For, and a failed request is not retried; "+
 			"if it serves HTTP, set x-orch: {protocol: http}", m.at...)
 	}
 }
