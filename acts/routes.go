@@ -101,14 +101,14 @@ func (s *Service) newMux(mode string) *mux {
 		m.handle("PUT", "/api/v1/users/{username}/password", s.takingPassword(s.putPassword))
 	}
 
-	signIns := map[string]http.HandlerFunc{"/api/v1/sessions": s.takingPassword(s.signIn)}
+	sessionPaths := []string{"/api/v1/sessions"}
 	if mode != ServeActs {
-		signIns[usersSessionsPath] = s.signIn // the acts service has checked how the password arrived
+		sessionPaths = append(sessionPaths, usersSessionsPath)
 	}
 
-	for path, signIn := range signIns {
+	for _, path := range sessionPaths {
 		m.handle("GET", path, s.getSession)
-		m.handle("POST", path, signIn)
+		m.handle("POST", path, s.takingPassword(s.signIn))
 		m.handle("DELETE", path, s.signOut)
 	}
 

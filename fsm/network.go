@@ -86,35 +86,24 @@ func (s *State) isOnNetworks(spec *appspec.Spec, match func(appspec.Networks) bo
 func (s *State) sharesExternalNetwork(caller Caller, callee *appspec.Spec) bool {
 	from, _ := s.Project(caller.Project)
 	to, _ := s.Project(callee.Project)
-	if len(from.Settings.SharedNetworks)+len(to.Settings.SharedNetworks) == 0 {
-		return false
-	}
 	if !from.mayShareNetworks() || !to.mayShareNetworks() {
 		return false
 	}
 
-	return s.isOnNetworks(callee, func(networks appspec.Networks) bool {
-		return from.joins(caller.Networks, to, networks) || to.joins(networks, from, caller.Networks)
+	return slices.ContainsFunc(from.Settings.SharedNetworks, func(name string) bool {
+		_, hasCaller := findNetwork(from.Name, caller.Networks, name)
+		hasCallee := func(networks appspec.Networks) bool {
+			_, found := findNetwork(to.Name, networks, name)
+			return found
+		}
+		return hasCaller && to.shares(name) && s.isOnNetworks(callee, hasCallee)
 	})
 }
 
 func (p *Project) mayShareNetworks() bool { return p.Isolated && !p.IsPreview() }
 
-func (p *Project) shares(n appspec.Network) bool {
-	return n.External && slices.Contains(p.Settings.SharedNetworks, n.Name)
-}
-
-// joins reports whether one of own, the networks of a service of p, is shared and leads to a service of other.
-func (p *Project) joins(own appspec.Networks, other Project, theirs appspec.Networks) bool {
-	for _, n := range own {
-		if !p.shares(n) {
-			continue
-		}
-		if found, ok := findNetwork(other.Name, theirs, n.Name); ok && (!found.External || other.shares(found)) {
-			return true
-		}
-	}
-	return false
+func (p *Project) shares(network string) bool {
+	return slices.Contains(p.Settings.SharedNetworks, network)
 }
 
 // findNetwork returns the network of a project's service that other projects know by a name. As in Compose,
@@ -159,10 +148,10 @@ func (s *State) NetworkPeer(caller Caller, name string) string {
 	return oldest.Name
 }
 
-// UnsharedNetwork is an external network that connects its project with no other, until PutService.Share allows it.
+// UnsharedNetwork is an external network that awaits PutService.Share.
 type UnsharedNetwork struct {
 	Name string `json:"name"`
-	// Projects are the other projects that have a service on it.
+	// Projects are the other projects that it then leads to.
 	Projects []string `json:"projects,omitempty"`
 }
 
@@ -170,29 +159,41 @@ type UnsharedNetwork struct {
 func (s *State) UnsharedNetworks(spec appspec.Spec) (unshared []UnsharedNetwork) {
 	own, _ := s.Project(spec.Project)
 	for _, n := range spec.Networks {
-		if n.External && !own.shares(n) && !own.IsPreview() {
-			unshared = append(unshared, UnsharedNetwork{n.Name, s.projectsOnNetwork(n.Name, spec.Project)})
+		if !n.External || own.IsPreview() {
+			continue
+		}
+
+		others := s.projectsToConnect(spec.Project, n.Name)
+		lacksShare := func(name string) bool { p, _ := s.Project(name); return !p.shares(n.Name) }
+		if !own.shares(n.Name) || slices.ContainsFunc(others, lacksShare) {
+			unshared = append(unshared, UnsharedNetwork{n.Name, others})
 		}
 	}
 	return unshared
 }
 
-func (s *State) projectsOnNetwork(name, except string) (projects []string) {
+// projectsToConnect returns the other projects that sharing a network leads to. The first share is for all that are on
+// the network. A later one is only for its own project and the network's owner, so that nobody gets in by waiting.
+func (s *State) projectsToConnect(project, network string) (others []string) {
+	isFirst := !slices.ContainsFunc(s.Projects, func(p Project) bool { return p.shares(network) })
 	for i := range s.Services {
 		spec := &s.Services[i].Spec
-		if _, found := findNetwork(spec.Project, spec.Networks, name); !found || spec.Project == except {
+		found, isOnIt := findNetwork(spec.Project, spec.Networks, network)
+		if !isOnIt || spec.Project == project {
 			continue
 		}
-		if p, _ := s.Project(spec.Project); p.mayShareNetworks() {
-			projects = append(projects, p.Name)
+
+		p, _ := s.Project(spec.Project)
+		isIncluded := isFirst || !found.External || p.shares(network)
+		if isIncluded && p.mayShareNetworks() {
+			others = append(others, p.Name)
 		}
 	}
-	slices.Sort(projects)
-	return slices.Compact(projects)
+	slices.Sort(others)
+	return slices.Compact(others)
 }
 
-// shareNetworks connects a project through its unshared networks with the projects that are on them now.
-// A project that names such a network later needs its own permission.
+// shareNetworks lets the unshared networks of a spec connect its project with the others.
 func (d *draft) shareNetworks(spec appspec.Spec) error {
 	for _, n := range d.UnsharedNetworks(spec) {
 		for _, name := range append(n.Projects, spec.Project) {
@@ -206,7 +207,7 @@ func (d *draft) shareNetworks(spec appspec.Spec) error {
 
 func (d *draft) shareNetwork(project, network string) error {
 	p, err := d.editProject(project)
-	if err != nil || slices.Contains(p.Settings.SharedNetworks, network) {
+	if err != nil || p.shares(network) {
 		return err
 	}
 	if len(p.Settings.SharedNetworks) >= maxProjectEntries {

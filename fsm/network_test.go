@@ -103,6 +103,18 @@ func TestProjectJoinsTheNetworkOfAnother(t *testing.T) {
 	})
 }
 
+func TestNobodyGetsOnANetworkByWaiting(t *testing.T) {
+	s := mustApply(t, networkCluster(t), PutService{Spec: onNetworks("a", "api", "+proxy +d_default"), Share: true})
+	s = mustApply(t, s, PutService{Spec: onNetworks("b", "api", "+proxy")})
+	s = mustApply(t, s, PutService{Spec: onNetworks("c", "api", "+proxy"), Share: true})
+	s = mustApply(t, s, PutProject{Name: "d", Isolated: true})
+	s = mustApply(t, s, PutService{Spec: onNetworks("d", "api", "")})
+	expectCallees(t, s, map[string]string{"a-api": "a-api c-api", "b-api": "b-api", "d-api": "d-api"})
+
+	s = mustApply(t, s, PutService{Spec: onNetworks("a", "api", "+proxy +d_default"), Share: true})
+	expectCallees(t, s, map[string]string{"a-api": "a-api c-api d-api", "b-api": "b-api", "d-api": "a-api d-api"})
+}
+
 func TestPreviewGetsNoExternalNetwork(t *testing.T) {
 	s := networkCluster(t)
 	parent, _ := s.Project("a")

@@ -367,7 +367,7 @@ func (s *State) checkNewNamesFree(spec appspec.Spec) error {
 }
 
 // withCurrentProject returns the spec of a rollback, which undoes neither an adoption nor a change of
-// who may call the service.
+// shared_with. Networks return with their revision, because a wrong one may be why the update has failed.
 func (s *State) withCurrentProject(current, target appspec.Spec) appspec.Spec {
 	if s.AtLevel() >= ProjectLevel {
 		target.Project, target.SharedWith = current.Project, current.SharedWith

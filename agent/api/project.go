@@ -74,6 +74,8 @@ type ProjectChange struct {
 	Ports   *[]int    `json:"ports,omitempty"`
 	CallAll *bool     `json:"call_all,omitempty"`
 
+	SharedNetworks *[]string `json:"shared_networks,omitempty"`
+
 	MaxShare    *int  `json:"max_share,omitempty"`
 	LowPriority *bool `json:"low_priority,omitempty"`
 

@@ -95,6 +95,17 @@ func TestRehearsalCallsOnlyItselfAndHasNoOtherCaller(t *testing.T) {
 	}
 }
 
+func TestRehearsalOnAnInternalNetworkDoesNotReachItsNode(t *testing.T) {
+	v := twoProjectState(t, rehearsalCommands()...)
+	for project, want := range map[string]bool{"wiki": true, "wiki-r": false, "unknown": false} {
+		from := fsm.Caller{Project: project, Networks: appspec.Networks{{Name: "back", Internal: true}}}
+		iso := isolationOf(v, "n1", bridgeOf(from), func(int) netip.Addr { return netip.Addr{} })
+		if got := iso.Callers[0].Internal; got != want {
+			t.Errorf("the bridge of %s reaches its node = %t, want %t", project, got, want)
+		}
+	}
+}
+
 func TestNodeWithoutRulesRefusesOnlyRehearsals(t *testing.T) {
 	for want, configure := range map[string]func(*Network){
 		"plain processes": func(*Network) {},

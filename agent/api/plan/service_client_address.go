@@ -33,7 +33,8 @@ func clientAddressNote(v *fsm.State, spec appspec.Spec) string {
 	}
 	return fmt.Sprintf("on %s, the containers see each client's own address. That needs orchd on their node: "+
 		"while it is away, its connections end, and new ones wait or go to another replica. "+
-		"A node without root or with --firewall off %s (to connect directly, set client_address: false)",
+		"A node without root or with --firewall off %s, and one whose iptables fail admits no outside client "+
+		"(to connect directly, set client_address: false)",
 		describePorts(ports), withoutRights)
 }
 

@@ -15,6 +15,7 @@ func TestFirstKeyForANameInAZoneNeedsAnAdmin(t *testing.T) {
 	}
 	v := &fsm.State{Services: []fsm.Service{{Name: "mail", Spec: mounting("mail.example.com")}}}
 	v.DNS.Login.Zones = []fsm.DNSZone{{Name: "example.com"}}
+	v.Certificates = []fsm.Certificate{{Names: []string{"*.corp.example"}}}
 
 	deployer := api.Identity{Role: fsm.RoleDeploy}
 	for _, c := range []struct {
@@ -24,6 +25,7 @@ func TestFirstKeyForANameInAZoneNeedsAnAdmin(t *testing.T) {
 	}{
 		{deployer, "Bank.example.com", api.ErrForbidden},
 		{deployer, "*.example.com", api.ErrForbidden},
+		{deployer, "x.corp.example", api.ErrForbidden},
 		{deployer, "mail.example.com", nil},
 		{deployer, "mail.example.org", nil},
 		{api.Identity{Role: fsm.RoleAdmin}, "bank.example.com", nil},

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -102,7 +103,10 @@ func (s *Server) jobLogs(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	out := &trackingWriter{ResponseWriter: &flushWriter{w, http.NewResponseController(w)}}
-	switch err := s.backend.JobLogs.JobLogs(r.Context(), q, node, out); {
+	masked := &maskingWriter{to: out, mask: s.secretMask(r), service: q.Service}
+	err = s.backend.JobLogs.JobLogs(r.Context(), q, node, masked)
+	err = cmp.Or(err, masked.flush())
+	switch {
 	case err == nil || r.Context().Err() != nil:
 	case out.started:
 		panic(http.ErrAbortHandler) // the client must not take the output for complete

@@ -13,6 +13,9 @@ var databaseHostRE = regexp.MustCompile(
 	`(?i)^((?:.*[_.])?(?:db|database|pg|postgres|postgresql|mysql|mariadb|mongo|mongodb|mssql)(?:[_.].*[_.]|[_.]*))` +
 		`(?:host|hostname|server)$`)
 
+// plainDatabasePrefixes are often mixed for one database, as in DB_HOST and POSTGRES_DB.
+var plainDatabasePrefixes = []string{"DB_", "DATABASE_", "POSTGRES_", "MYSQL_", "MARIADB_"}
+
 // hostListRE matches hosts with optional ports, but no socket, URL or pattern.
 var hostListRE = regexp.MustCompile(`^[\w\[][\w.:,\[\]-]*$`)
 
@@ -29,20 +32,29 @@ func databasesInParts(variables map[string]string) (found []databaseURL) {
 			continue
 		}
 
+		prefixes := []string{strings.ToUpper(match[1])}
+		if slices.Contains(plainDatabasePrefixes, prefixes[0]) {
+			prefixes = append(prefixes, plainDatabasePrefixes...)
+		}
 		part := func(endings ...string) string {
-			for _, ending := range endings {
-				if value := byUpperCase[strings.ToUpper(match[1])+ending]; value != "" {
-					return value
+			for _, prefix := range prefixes {
+				for _, ending := range endings {
+					if value := byUpperCase[prefix+ending]; value != "" {
+						return value
+					}
 				}
 			}
 			return ""
 		}
+
+		user, name := part("USER", "USERNAME"), part("NAME", "DATABASE", "DB", "DBNAME")
+		if user == "" && name == "" { // one server may have the databases of both
+			continue
+		}
 		if port := part("PORT"); port != "" && !strings.Contains(host, ":") {
 			host += ":" + port
 		}
-		found = append(found, databaseURL{
-			key: key, hosts: host, user: part("USER", "USERNAME"), path: part("NAME", "DATABASE", "DB", "DBNAME"),
-		})
+		found = append(found, databaseURL{key: key, hosts: host, user: user, path: name})
 	}
 
 	return found

@@ -128,6 +128,7 @@ func (s *Server) setProject(w http.ResponseWriter, r *http.Request, change api.P
 		to := &c.Settings
 		to.Hosts, to.Ports = *cmp.Or(change.Hosts, &to.Hosts), *cmp.Or(change.Ports, &to.Ports)
 		to.CallAll = *cmp.Or(change.CallAll, &to.CallAll)
+		to.SharedNetworks = *cmp.Or(change.SharedNetworks, &to.SharedNetworks)
 		to.MaxShare = *cmp.Or(change.MaxShare, &to.MaxShare)
 		to.LowPriority = *cmp.Or(change.LowPriority, &to.LowPriority)
 		applyPreviewChange(change.Previews, &to.Previews)

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
+	"slices"
 	"time"
 
 	"orch/agent/api"
@@ -32,6 +33,12 @@ func (c *Service) PEM(x fsm.Certificate) (chain, key []byte, err error) {
 // mountImpairments reports the running services that lack a certificate, or soon will.
 func mountImpairments(v *fsm.State, now time.Time) (out []api.Impairment) {
 	for _, sv := range v.Services {
+		if awaitsUpdateToReload(v, sv) {
+			out = append(out, api.Impairment{What: "service", Subject: sv.Name,
+				Reason:  sv.Name + " has a new certificate, but is not restarted for it until its update has finished",
+				Meaning: "it serves the old one, which will expire; correct the update, or run 'orchctl rollback " + sv.Name + "'"})
+			continue
+		}
 		if len(sv.Spec.Certificates) == 0 || sv.Removing || len(v.Rows(sv.Name)) == 0 || v.AwaitsDependency(sv) {
 			continue
 		}
@@ -45,6 +52,13 @@ func mountImpairments(v *fsm.State, now time.Time) (out []api.Impairment) {
 		}
 	}
 	return out
+}
+
+// awaitsUpdateToReload reports whether a container of an earlier build lacks the restart for its new certificate.
+func awaitsUpdateToReload(v *fsm.State, sv fsm.Service) bool {
+	return slices.ContainsFunc(v.Rows(sv.Name), func(row fsm.Container) bool {
+		return row.CertificateChanged && row.Desired == fsm.Running && row.Build != sv.Newest().Build
+	})
 }
 
 // mountProblem returns a reason that follows the name of a service, or "". It leaves an expiry to Impairments, unless

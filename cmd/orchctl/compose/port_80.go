@@ -53,7 +53,10 @@ func (a portAssigner) keepRoot(n *serviceNetwork) {
 	portChanged := !n.earlier && n.main.fixed() && !n.runsOn(n.main.first)
 	if portChanged || n.isAdminTool() {
 		a.addNote("the service also keeps port 80, which the file does not ask for; to close it, set x-orch: {routes: []}", n.main.at...)
+		return
 	}
+	a.explain(fmt.Sprintf(`the service keeps port 80 only while it exists; to ask for it, add "80:%d" to ports`, n.port),
+		n.main.at...)
 }
 
 // explainClosedRoot tells the user of a new site what to write for port 80.

@@ -134,6 +134,9 @@ func (r projectRestore) restore(ctx context.Context, c *api.Client) error {
 			if r.cluster.AtLevel() >= fsm.DeploymentLevel || s.MaxShare != 0 || s.LowPriority {
 				change.MaxShare, change.LowPriority = &s.MaxShare, &s.LowPriority
 			}
+			if !slices.Equal(s.SharedNetworks, now.Settings.SharedNetworks) {
+				change.SharedNetworks = new(append([]string{}, s.SharedNetworks...))
+			}
 			err = c.SetProject(ctx, p.Name, change)
 		}
 		if err != nil {
