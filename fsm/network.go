@@ -123,6 +123,12 @@ func findNetwork(project string, networks appspec.Networks, name string) (appspe
 	return appspec.Network{}, false
 }
 
+// IsOnNetwork reports whether a service is on the network that other projects know by a name.
+func IsOnNetwork(spec *appspec.Spec, name string) bool {
+	_, found := findNetwork(spec.Project, spec.Networks, name)
+	return found
+}
+
 // NetworkPeer returns the service of another project that a name leads to on a shared network, or "".
 // Of several, it is the oldest, so that a new project takes over no calls.
 func (s *State) NetworkPeer(caller Caller, name string) string {

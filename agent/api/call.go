@@ -15,7 +15,8 @@ type Call struct {
 	Last          time.Time `json:"last,omitzero"` // when a connection was last open
 	LastRefused   time.Time `json:"last_refused,omitzero"`
 	Open          int       `json:"open,omitempty"` // connections
-	// Allow is the line in the callee's spec that would allow the call. It is empty if it is allowed.
+	// Allow is the line or the command that would allow the call. It is empty if it is allowed. A line belongs in the
+	// callee's spec, unless its comment names another.
 	Allow string `json:"allow,omitempty"`
 }
 

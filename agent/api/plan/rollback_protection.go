@@ -11,6 +11,9 @@ import (
 // keptProtectionsWarning says which protections a service keeps although a revision lacks them, or returns "".
 func keptProtectionsWarning(v *fsm.State, sv fsm.Service, target fsm.Revision) string {
 	keys := target.Spec.MissingProtections(sv.Spec)
+	if !slices.Equal(target.Spec.SharedWith, sv.Spec.SharedWith) {
+		keys = append(keys, "shared_with")
+	}
 	if len(keys) == 0 || v.AtLevel() < fsm.SafeDefaultsLevel {
 		return ""
 	}

@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -66,14 +67,23 @@ func allowsCall(v *fsm.State, c api.Call, callee *appspec.Spec) bool {
 	return v.MayCall(fsm.Caller{Project: c.CallerProject}, callee)
 }
 
-// lineThatAllows returns the line in the callee's spec that would allow a refused call.
+// lineThatAllows returns the api.Call.Allow of a refused call. Within a project, the caller joins a network of the
+// callee. The reverse would open a database to the caller's neighbours.
 func lineThatAllows(v *fsm.State, c api.Call, callee *appspec.Spec) string {
-	if caller, _ := v.Service(c.Caller); c.CallerProject == callee.Project && len(caller.Spec.Networks) > 0 {
+	caller, _ := v.Service(c.Caller)
+	if c.CallerProject == callee.Project && len(callee.Networks) > 0 {
 		var names []string
-		for _, n := range append(slices.Clone(callee.Networks), caller.Spec.Networks[0]) {
+		for _, n := range append(slices.Clone(caller.Spec.Networks), callee.Networks[0]) {
 			names = append(names, n.Name)
 		}
-		return "networks: [" + strings.Join(names, ", ") + "]"
+		return fmt.Sprintf("networks: [%s] # in %s", strings.Join(names, ", "), caller.Spec.NameInFile())
+	}
+
+	leadsToCallee := func(n fsm.UnsharedNetwork) bool {
+		return slices.Contains(n.Projects, callee.Project) && fsm.IsOnNetwork(callee, n.Name)
+	}
+	if slices.ContainsFunc(v.UnsharedNetworks(caller.Spec), leadsToCallee) {
+		return "orchctl apply --share -p " + c.CallerProject
 	}
 
 	entry := c.CallerProject

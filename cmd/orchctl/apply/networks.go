@@ -70,7 +70,7 @@ func (a *applier) printNetworkNotes(plans []Result) {
 			if c.Open > 0 {
 				last = cli.Plural(c.Open, "connection") + " open"
 			}
-			cli.PrintLine(a.Stdout, "warning: %s can no longer call %s (%s); to allow it, give %[2]s '%[4]s'",
+			cli.PrintLine(a.Stdout, "warning: %s can no longer call %s (%s); to allow it: %s",
 				cmp.Or(c.Caller, "project "+c.CallerProject), c.Callee, last, c.Allow)
 		}
 	}

@@ -32,7 +32,7 @@ func (r *nameResolver) planAdoption(project string) error {
 		return fmt.Errorf("project %s is isolated, so it cannot adopt services or volumes: apply without --adopt", project)
 	}
 
-	formers := r.formerProjects(project)
+	formers := r.withSameServices(r.formerProjects(project), project)
 	isolated := slices.IndexFunc(formers, r.isIsolated)
 	switch {
 	case len(formers) == 0:
@@ -51,6 +51,31 @@ func (r *nameResolver) planAdoption(project string) error {
 
 	r.adoptions = append(r.adoptions, adoption{project: project, isolatedFormer: formers[0]})
 	return nil
+}
+
+// withSameServices returns the only one of formers that has exactly the services of a project's file, or else all.
+func (r *nameResolver) withSameServices(formers []string, project string) []string {
+	inFile, common, running := 0, map[string]int{}, map[string]int{}
+	for _, spec := range r.file.specs {
+		if spec.Project != project {
+			continue
+		}
+		inFile++
+		for _, owner := range r.namesakesOf(kindService, spec.Name, project) {
+			common[owner]++
+		}
+	}
+	for _, owner := range r.owners.Services {
+		running[owner]++
+	}
+
+	same := slices.DeleteFunc(slices.Clone(formers), func(p string) bool {
+		return common[p] != inFile || running[p] != inFile
+	})
+	if len(same) == 1 && r.isIsolated(same[0]) {
+		return same
+	}
+	return formers
 }
 
 // adoptProjects carries out the adoptions, and returns errProjectAdopted if there were any.

@@ -104,6 +104,15 @@ func TestTakenVolumeNameNeedsAChoice(t *testing.T) {
 	wantProjects(t, l, "blog shop")
 }
 
+func TestAdoptFindsTheProjectWithTheSameServices(t *testing.T) {
+	l := serveIsolatedBlog(t)
+	clitest.WriteTestFile(t, "wiki.yaml", "services: {db: {image: db, volumes: ['db-data:/data']}}\nvolumes: {db-data: }")
+	clitest.MustRun(t, "apply", "-f", "wiki.yaml", "-p", "wiki", "--separate")
+
+	clitest.MustRun(t, "apply", "-f", "wiki.yaml", "-p", "store", "--adopt", "--yes")
+	wantProjects(t, l, "blog store")
+}
+
 func TestAdoptRenamesAnIsolatedProject(t *testing.T) {
 	l := serveIsolatedBlog(t)
 	clitest.WantOutput(t, "apply -f shop.yaml --adopt --dry-run", "db: nothing changes")

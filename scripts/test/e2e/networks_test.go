@@ -70,6 +70,7 @@ func TestNetworksAsUnderCompose(t *testing.T) {
 	if got := p.probe(execIn("blog", "posts"), p.byName); got != "blog/db blog/posts host outside" {
 		t.Errorf("without --share, posts reaches %q, want nothing of the shop", got)
 	}
+	c.waitForCall("blog"+p.suffix+"-posts", "api", func(call api.Call) bool { return strings.Contains(call.Allow, "--share") })
 
 	apply("blog", "--share")
 	p.waitForReach(execIn, wantByName)
@@ -98,8 +99,12 @@ func TestNetworksAsUnderCompose(t *testing.T) {
 	p.must(os.WriteFile(filepath.Join(p.dir, "shop.yaml"),
 		[]byte(strings.Replace(p.read("shop.yaml"), "[front, back]", "[front]", 1)), 0o644))
 	c.waitForCall("web", "db", func(call api.Call) bool { return !call.Last.IsZero() })
-	if plan := apply("shop"); !strings.Contains(plan, "web can no longer call db") || strings.Contains(plan, "call proxy") {
+	plan := apply("shop")
+	if !strings.Contains(plan, "web can no longer call db") || strings.Contains(plan, "call proxy") {
 		t.Errorf("the plan should list the call from web to db, and not that to the proxy:\n%s", plan)
+	}
+	if !strings.Contains(plan, "networks: [front, back] # in web") {
+		t.Errorf("the plan should advise moving the caller, and not the database:\n%s", plan)
 	}
 	if got := p.probe(execIn("shop", "web"), []string{"db:7000", "proxy:7000"}); got != "shop/proxy" {
 		t.Errorf("after leaving the network back, web reaches %q, want only the proxy", got)
