@@ -101,14 +101,14 @@ func (s *Service) newMux(mode string) *mux {
 		m.handle("PUT", "/api/v1/users/{username}/password", s.takingPassword(s.putPassword))
 	}
 
-	sessionPaths := []string{"/api/v1/sessions"}
+	signIns := map[string]http.HandlerFunc{"/api/v1/sessions": s.takingPassword(s.signIn)}
 	if mode != ServeActs {
-		sessionPaths = append(sessionPaths, usersSessionsPath)
+		signIns[usersSessionsPath] = s.signIn // the acts service has checked how the password arrived
 	}
 
-	for _, path := range sessionPaths {
+	for path, signIn := range signIns {
 		m.handle("GET", path, s.getSession)
-		m.handle("POST", path, s.takingPassword(s.signIn))
+		m.handle("POST", path, signIn)
 		m.handle("DELETE", path, s.signOut)
 	}
 

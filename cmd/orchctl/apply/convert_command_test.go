@@ -138,16 +138,16 @@ func TestApplyComposeFileWithSecrets(t *testing.T) {
 
 func TestUnchangedApplyPrintsOnlyWarnings(t *testing.T) {
 	clitest.NewVolumeCluster(t)
-	file := "name: shop\nnetworks: {a: {}, b: {}, c: {}, d: {}}\nservices:\n"
+	file := "name: shop\nnetworks: {a: {}, b: {}, c: {}, d: {external: true}}\nservices:\n"
 	for _, name := range []string{"a", "b", "c", "d"} {
 		file += "  " + name + ": {image: app:1, restart: on-failure, networks: [" + name + "]}\n"
 	}
 	clitest.WriteTestFile(t, "compose.yaml", file)
-	clitest.WantOutput(t, "apply", "Compose project shop", "networks do not isolate")
+	clitest.WantOutput(t, "apply", "Compose project shop", "connects the isolated projects")
 	if out, want := clitest.MustRun(t, "apply"), "nothing changes in 4 services: a, b, c, d\n"; out != want {
 		t.Errorf("second apply = %q, want %q", out, want)
 	}
-	clitest.WantOutput(t, "apply --dry-run", "Compose project shop", "networks do not isolate")
+	clitest.WantOutput(t, "apply --dry-run", "Compose project shop", "connects the isolated projects")
 
 	clitest.WriteTestFile(t, "compose.yaml", strings.Replace(file, "{image", "{cpu_shares: 2, image", 1))
 	clitest.MustRun(t, "stop", "b")
@@ -181,10 +181,10 @@ services:
   worker: {image: app:1, networks: [b], cpu_shares: 2}
   web: {image: app:1, environment: {V: VERSION}, volumes: ["media:/media"]}
 volumes: {media: {x-orch: {backup: {}}}}
-networks: {a: {}, b: {}}
+networks: {a: {}, b: {external: true}}
 `
 	notes := []string{"Compose project shop", "Limits that the file does not set", "cache: private, reachable by name",
-		"networks do not isolate", "volume: media at /media", "backup: media: copied"}
+		"connects the isolated projects", "volume: media at /media", "backup: media: copied"}
 	apply := func(version, command string) string {
 		moved := strings.Repeat("\n", len(version)) + file
 		clitest.WriteTestFile(t, "compose.yaml", strings.Replace(moved, "VERSION", version, 1))

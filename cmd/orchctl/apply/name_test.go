@@ -192,7 +192,7 @@ func TestSharedWithReplacesNoContainer(t *testing.T) {
 	l := clitest.WithBlog(t, fsm.NewestLevel)
 	const file = "name: shop\nservices: {api: {image: web, networks: [edge], x-orch: {shared_with: [%s]}}}\nnetworks: {edge: {external: true}}\n"
 	clitest.WriteTestFile(t, "api.yaml", fmt.Sprintf(file, ""))
-	clitest.WantOutput(t, "apply -f api.yaml", "x-orch: {shared_with: [shop]}")
+	clitest.WantOutput(t, "apply -f api.yaml", "networks.edge: connects the isolated projects")
 	clitest.WriteTestFile(t, "api.yaml", fmt.Sprintf(file, "blog, blgo"))
 	clitest.WantOutput(t, "apply -f api.yaml --yes", "there is no project blgo,")
 	if sv, _ := l.View().Service("api"); len(sv.Spec.SharedWith) != 2 || sv.Newest().Build != 1 {

@@ -122,7 +122,8 @@ func (cr *converter) checkNetwork(n *serviceNetwork, name string) {
 		cr.refuseIfNew(n, "a container cannot use the node's network: remove this network, and publish the service's ports", n.at("networks", name)...)
 	case bool(network.External) && cr.hasSafeDefaults() && !cr.isInOpenProject(n) && !cr.noted["network "+name]:
 		cr.noted["network "+name] = true
-		text := "connects the isolated projects that name it, from the first 'apply --share' of an unscoped user on"
+		text := "connects the isolated projects that name it, from the first 'apply --share' of an unscoped user on; " +
+			"with an open project, the service that is called needs shared_with"
 		if cr.input.Preview {
 			text = "connects a preview with no other project"
 		}

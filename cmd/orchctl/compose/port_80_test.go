@@ -44,8 +44,8 @@ func TestPort80IsNeverGivenUnasked(t *testing.T) {
 func TestRunningSiteKeepsPort80(t *testing.T) {
 	const site = "a: {image: x, ports: ['8081:80']}"
 	for _, c := range []struct{ first, second, want, note string }{
-		{site, site, "a=http/80 / 8081:80", ""},
-		{"a: {image: x, ports: ['3000']}", "a: {image: x, ports: ['3000']}", "a=http/3000 /", ""},
+		{site, site, "a=http/80 / 8081:80", `add "80:80"`},
+		{"a: {image: x, ports: ['3000']}", "a: {image: x, ports: ['3000']}", "a=http/3000 /", `add "80:3000"`},
 		{site, "a: {image: adminer, ports: ['8081:80']}", "a=http/80 / 8081:80", "routes: []"},
 		{"a: {image: x, ports: ['80:80']}", site, "a=http/80 / 8081:80", "routes: []"},
 		{site, "a: {image: x, ports: ['8081:80'], x-orch: {routes: []}}", "a=http/80 8081:80", ""},

@@ -37,6 +37,9 @@ type reach map[string]string
 
 // TestNetworksAsUnderCompose compares who reaches whom: by name it is the same, and by address never more.
 func TestNetworksAsUnderCompose(t *testing.T) {
+	if os.Getenv("PARITY") == "" {
+		testutil.NotApplicable(t, "takes several minutes: run make test-parity")
+	}
 	runParallel(t)
 	image := busyboxImage(t)
 	compose := filepath.Join(debian13Programs(t), "docker-compose")
