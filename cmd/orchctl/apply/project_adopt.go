@@ -55,7 +55,8 @@ func (r *nameResolver) planAdoption(project string) error {
 
 // withSameServices returns the only one of formers that has exactly the services of a project's file, or else all.
 func (r *nameResolver) withSameServices(formers []string, project string) []string {
-	inFile, common, running := 0, map[string]int{}, map[string]int{}
+	inFile := 0
+	common := map[string]int{}
 	for _, spec := range r.file.specs {
 		if spec.Project != project {
 			continue
@@ -65,6 +66,8 @@ func (r *nameResolver) withSameServices(formers []string, project string) []stri
 			common[owner]++
 		}
 	}
+
+	running := map[string]int{}
 	for _, owner := range r.owners.Services {
 		running[owner]++
 	}
