@@ -56,6 +56,8 @@ func TestNetworks(t *testing.T) {
 
 	rebooted := s.networkContainers()["shop/db"].machine
 	s.must(rebooted.Reboot(s.ctx))
+	s.waitForCluster()
+	s.waitForSuccess(rebooted, "docker ps")
 	s.serveGreeting(rebooted.Name, "host")
 	s.waitForReach(byName)
 	s.expectNoWiderReach("after a reboot", slices.Concat(byName, s.containerAddresses()))
