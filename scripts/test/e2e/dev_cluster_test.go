@@ -368,6 +368,7 @@ func TestUpAfterRecover(t *testing.T) {
 		t.Fatal(err)
 	}
 	text := strings.NewReplacer("name: acts\nimage", "name: own\nimage", "rollout:\n", "rollout:\n  steady: 1s\n").Replace(string(own))
+	text += "debug_headers: true\n" // to see which container responds
 	if err := os.WriteFile(filepath.Join(dev.workDir, "own.yaml"), []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
