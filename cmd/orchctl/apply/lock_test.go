@@ -90,7 +90,14 @@ func (c *lockCluster) lock(ctx context.Context, projects ...string) (*applier, f
 	for _, project := range projects {
 		specs = append(specs, "name: web"+project+"\nimage: web:1\nproject: '"+project+"'\n")
 	}
-	unlock, err := a.lock(compose.Input{Files: []compose.File{{Name: "specs.yaml", Content: []byte(strings.Join(specs, "---\n"))}}})
+	release, err := a.lock(compose.Input{Files: []compose.File{{Name: "specs.yaml", Content: []byte(strings.Join(specs, "---\n"))}}})
+
+	var unlocking sync.Mutex // a test may unlock in a timer, and the cleanup does it again
+	unlock := func(err error) error {
+		unlocking.Lock()
+		defer unlocking.Unlock()
+		return release(err)
+	}
 	c.t.Cleanup(func() { unlock(nil) })
 	return a, unlock, err
 }
