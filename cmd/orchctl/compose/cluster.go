@@ -57,11 +57,6 @@ func (cr *converter) upgraded() bool {
 	return cmp.Or(cr.cluster.Level, fsm.NewestLevel) >= appspec.ComposeLevel
 }
 
-// hasProjects reports whether the cluster can isolate projects.
-func (cr *converter) hasProjects() bool {
-	return cmp.Or(cr.cluster.Level, fsm.NewestLevel) >= fsm.ProjectLevel
-}
-
 // mayDeriveSafeDefault reports whether the cluster accepts what only fsm.SafeDefaultsLevel derives from the key at
 // that path. If not, it notes that, and the caller converts the key as 1.0.0 did, so that the file still applies.
 // A key in x-orch is not derived, and the cluster refuses it.
