@@ -268,6 +268,7 @@ func sameService(a, b Service) bool {
 		a.Timeout == b.Timeout,
 		a.Port == b.Port,
 		slices.Equal(a.Targets, b.Targets),
+		a.ClientAddress == b.ClientAddress,
 		a.Readiness == b.Readiness,
 		a.Drain == b.Drain,
 		slices.Equal(a.LostNodes, b.LostNodes),

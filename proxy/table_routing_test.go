@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"net/netip"
 	"reflect"
 	"runtime"
 	"strings"
@@ -17,17 +18,35 @@ import (
 )
 
 // SetTable ignores a table in which only a field that sameService lacks has changed.
-func TestSameServiceComparesEveryFlag(t *testing.T) {
+func TestSameServiceComparesEveryField(t *testing.T) {
 	for _, field := range reflect.VisibleFields(reflect.TypeFor[Service]()) {
-		if field.Type.Kind() != reflect.Bool {
-			continue
-		}
-
 		var changed Service
-		reflect.ValueOf(&changed).Elem().FieldByIndex(field.Index).SetBool(true)
+		setNonZero(reflect.ValueOf(&changed).Elem().FieldByIndex(field.Index))
 		if sameService(Service{}, changed) {
 			t.Errorf("sameService ignores %s", field.Name)
 		}
+	}
+}
+
+func setNonZero(v reflect.Value) {
+	switch {
+	case v.Type() == reflect.TypeFor[netip.Addr]():
+		v.Set(reflect.ValueOf(netip.IPv6Loopback()))
+	case v.CanInt():
+		v.SetInt(1)
+	case v.CanUint():
+		v.SetUint(1)
+	case v.Kind() == reflect.Bool:
+		v.SetBool(true)
+	case v.Kind() == reflect.String:
+		v.SetString("x")
+	case v.Kind() == reflect.Slice:
+		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
+	case v.Kind() == reflect.Map:
+		v.Set(reflect.MakeMap(v.Type()))
+		v.SetMapIndex(reflect.Zero(v.Type().Key()), reflect.Zero(v.Type().Elem()))
+	default:
+		setNonZero(v.Field(0))
 	}
 }
 
