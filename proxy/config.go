@@ -64,6 +64,9 @@ type Config struct {
 	lateAfter time.Duration
 	// uploadMemory is how many bytes the waiting HTTP/2 uploads may hold.
 	uploadMemory int
+	// SpoolDir is on the disk for the bodies of Service.Buffer that do not fit in memory. Their files have no
+	// names. If it is empty, those bodies stream.
+	SpoolDir string
 	// MaxConns limits this node's client connections.
 	// The default is 20,000, which is 200 MiB at 10 KiB per idle connection.
 	MaxConns int

@@ -3,6 +3,7 @@ package proxy
 import (
 	"math"
 	"net/http"
+	"net/netip"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -29,9 +30,13 @@ type RecordedRequest struct {
 	Build  uint64
 	// Target is as the client sent it, with the query.
 	Method, Host, Target string
-	Status               int
-	Latency              time.Duration // to the response header, without the wait for the client's body
-	Failed, Slow         bool
+	// ID is the X-Request-Id that the row got, or empty if none was tried.
+	ID string
+	// Client is the address that the access rules use. It is invalid if it is unknown.
+	Client       netip.Addr
+	Status       int
+	Latency      time.Duration // to the response header, without the wait for the client's body
+	Failed, Slow bool
 	// Reason names the rule or the setting if the error is the proxy's own, or the response ended early.
 	Reason string
 }

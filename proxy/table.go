@@ -82,6 +82,9 @@ type Service struct {
 	// was Expected, a refused connection then waits too.
 	Unchecked bool `json:"Unchecked,omitzero"`
 
+	// Stopped is true if a user has stopped the service, so that a request does not wait for a row.
+	Stopped bool `json:"Stopped,omitzero"`
+
 	// FailsTogether is true while no row passes its health check, so that a 5xx says nothing about its row.
 	FailsTogether bool `json:"FailsTogether,omitzero"`
 
@@ -102,6 +105,11 @@ type Service struct {
 
 	// NoKeepAlive gives each request a new connection to its row.
 	NoKeepAlive bool `json:"NoKeepAlive,omitzero"`
+	// KeepAliveIfBusy keeps connections only to a row that gets many requests, and has handled kept ones correctly.
+	KeepAliveIfBusy bool `json:"KeepAliveIfBusy,omitzero"`
+	// Buffer keeps slow clients from occupying a row: a request body is read before a row is chosen, and a
+	// response is spooled once its client blocks. It does not apply to calls by name.
+	Buffer bool `json:"Buffer,omitzero"`
 
 	// MaxInFlight, if set, is how many requests this node sends to one row at a time. A request counts until
 	// its response header arrives, and one for a static file never. The others wait for up to Timeout.
