@@ -237,6 +237,7 @@ func (n *Node) wireRequests(eng containerEngine) {
 	proxyConfig.Logger = n.log
 	proxyConfig.ClusterTime = func() time.Time { return time.UnixMilli(m.Clock.Now()) }
 	proxyConfig.Registry = cfg.Registry
+	proxyConfig.SpoolDir = cfg.DataDir
 	proxyConfig.Nodes = &routing.ContainerDialer{Peers: m.Peers}
 	proxyConfig.ClientAddresses = n.network.Clients
 	n.publicAPI = m.Auth.PublicAPI()

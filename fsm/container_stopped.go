@@ -37,6 +37,20 @@ func (s *State) StoppedContainers(sv Service) []StoppedContainer {
 	return filter(sv.KeptStopped, func(c StoppedContainer) bool { return c.Build == sv.Newest().Build })
 }
 
+// StaysStopped reports whether a service runs no container until a user starts or applies it. That is not so for a
+// sleeping preview, nor for a service that an apply or a rollback with data is going to start.
+func (s *State) StaysStopped(sv Service) bool {
+	if !sv.Stopped || sv.Asleep {
+		return false
+	}
+	if sv.StartPending {
+		return s.StoppedByRollback(sv)
+	}
+
+	rollback := s.History(sv.Spec.Project).Rollback
+	return !rollback.InProgress() || !slices.Contains(rollback.Running, sv.Name)
+}
+
 // IsBeingStopped reports whether the rows of a service end because it was stopped, even if it has been started since.
 func (s *State) IsBeingStopped(sv Service) bool {
 	if sv.Stopped {

@@ -127,7 +127,7 @@ func TestPreviewGetsNoExternalNetwork(t *testing.T) {
 }
 
 var networkSampleSpec = appspec.Spec{
-	Name: "mail", Project: "shop", ClientAddress: new(false),
+	Name: "mail", Project: "shop", ClientAddress: new(false), Buffer: new(false),
 	Networks:     appspec.Networks{{Name: "back", Internal: true, MTU: 1400}, {Name: "proxy", External: true}},
 	Certificates: []appspec.CertificateMount{{Host: "mail.example.com", Target: "/tls", Reload: "SIGHUP"}},
 }

@@ -224,7 +224,7 @@ func TestRevisionsAreBounded(t *testing.T) {
 func TestSameContainers(t *testing.T) {
 	inPlace := []string{"Ready", "Pull", "PortBase", "Hosts", "Routes", "Scale", "Rollout", "Turn", "Uncounted", "ExposeInternal", "DebugHeaders", "StripPrefix", "Private", "PublicPort", "Ports", "Aliases", "SharedWith", "Nodes", "Project", "Headers", "Redirect", "Page", "Before", "BeforeTimeout", "TaskEntrypoint", "Jobs", "Restart", "DependsOn", "MaxBody", "Timeout", "Drain", "Grace", "Source"}
 	inPlace = append(inPlace, "Compress", "Sticky", "Allow", "BasicAuth", "RateLimit", "Alert", "KeepAlive", "MaxInFlight")
-	inPlace = append(inPlace, "Deny", "ClientAddress")
+	inPlace = append(inPlace, "Deny", "ClientAddress", "Buffer")
 	base := samples()["05-put-service-level-7"].(PutService).Spec
 	base.SecretEnv = samples()["05-put-service-secret"].(PutService).Spec.SecretEnv
 	base.Command, base.SecretArgs = composeLevelSpec().Command, composeLevelSpec().SecretArgs
@@ -243,7 +243,7 @@ func TestSameContainers(t *testing.T) {
 	base = withCertificate(base, mailHost)
 	base.Ready, base.Alert, base.EnvSet = &appspec.Probe{Path: "/primary"}, alertSpec().Alert, sampleEnvSet()
 	base.KeepAlive, base.MaxInFlight = new(false), 8
-	base.Deny = sampleDenyRules()
+	base.Deny, base.Buffer = sampleDenyRules(), new(false)
 	base.TaskEntrypoint = []string{"/entry"}
 	base.Networks, base.ClientAddress = networkSampleSpec.Networks, new(false)
 	traffic := trafficLevelSpec()

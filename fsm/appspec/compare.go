@@ -50,6 +50,7 @@ func (s Spec) containerConfig() Spec {
 	s.BasicAuth = nil
 	s.RateLimit = nil
 	s.KeepAlive = nil
+	s.Buffer = nil
 	s.MaxInFlight = 0
 
 	// Checks and alerts.

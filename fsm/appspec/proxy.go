@@ -46,10 +46,16 @@ type RateLimit struct {
 // Period returns Per, or its default.
 func (r RateLimit) Period() time.Duration { return cmp.Or(time.Duration(r.Per), time.Second) }
 
-// ReusesConnections returns KeepAlive, or its default.
-func (s Spec) ReusesConnections() bool { return s.KeepAlive == nil || *s.KeepAlive }
+// AlwaysReusesConnections reports whether the spec has 'keep_alive: true'.
+func (s Spec) AlwaysReusesConnections() bool { return s.KeepAlive != nil && *s.KeepAlive }
 
-// checkProxyOptions validates compress, sticky, the access rules, keep_alive and max_in_flight.
+// NeverReusesConnections reports whether the spec has 'keep_alive: false'.
+func (s Spec) NeverReusesConnections() bool { return s.KeepAlive != nil && !*s.KeepAlive }
+
+// BuffersBodies returns Buffer, or its default.
+func (s Spec) BuffersBodies() bool { return s.Buffer == nil || *s.Buffer }
+
+// checkProxyOptions validates compress, sticky, the access rules, keep_alive, buffer and max_in_flight.
 func (s Spec) checkProxyOptions(check func(ok bool, key string, value any, want string)) {
 	if problem := s.externalHTTPProblem(); problem != "" {
 		check(!s.Compress, "compress", "", problem)
@@ -58,11 +64,16 @@ func (s Spec) checkProxyOptions(check func(ok bool, key string, value any, want 
 		check(s.RateLimit == nil, "rate_limit", "", problem)
 	}
 
-	if !s.ReusesConnections() {
+	if s.NeverReusesConnections() {
 		check(!s.RunOnce, "keep_alive", "", runOnceConflict)
 		check(s.Protocol != TCP, "keep_alive", "", tcpConflict)
 		check(s.Protocol != HTTP2, "keep_alive", "",
 			"cannot be false with 'protocol: http2', whose requests share a connection: remove one of them")
+	}
+
+	if s.Buffer != nil {
+		check(!s.RunOnce, "buffer", "", runOnceConflict)
+		check(s.Protocol != TCP, "buffer", "", tcpConflict)
 	}
 
 	if s.MaxInFlight != 0 {

@@ -135,8 +135,11 @@ type Spec struct {
 	BasicAuth map[string]string `json:"basic_auth,omitempty" yaml:"basic_auth,omitempty" level:"15"`
 	RateLimit *RateLimit        `json:"rate_limit,omitempty" yaml:"rate_limit,omitempty" level:"15"`
 
-	// KeepAlive set to false gives each request and each check a new connection to the container.
+	// KeepAlive set to true always reuses connections to the containers, and set to false never does. Without it,
+	// the proxy decides for each container, and each check gets a new connection.
 	KeepAlive *bool `json:"keep_alive,omitempty" yaml:"keep_alive,omitempty" level:"21"`
+	// Buffer set to false streams request bodies and responses, so a slow client occupies a container.
+	Buffer *bool `json:"buffer,omitempty" yaml:"buffer,omitempty" level:"23"`
 	// MaxInFlight is how many requests each node sends to one container at a time; zero is no limit.
 	MaxInFlight int `json:"max_in_flight,omitempty" yaml:"max_in_flight,omitempty" level:"22"`
 	// Deny refuses clients before Allow and the other access rules are checked.

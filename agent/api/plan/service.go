@@ -245,7 +245,6 @@ func Notes(v *fsm.State, spec appspec.Spec, p Plan, imageNotes []fsm.CodedNote) 
 		fsm.NewNotes("revision-failed", nil, failedRevisionNote(v, p)),
 		fsm.NewNotes("takeover", nil, takeoverNote(v, spec)),
 		fsm.NewNotes("shared-with", nil, sharedWithNote(v, spec)),
-		fsm.NewNotes("keep-alive", nil, keepAliveNote(spec, p)),
 		fsm.NewNotes("client-address", nil, clientAddressNote(v, spec)),
 		fsm.NewNotes("scale-target", nil, scaleTargetNote(spec, p)),
 		fsm.NewNotes("manual-scale", nil, manualScaleNote(v, spec)),

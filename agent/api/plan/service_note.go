@@ -2,7 +2,6 @@ package plan
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -10,23 +9,6 @@ import (
 	"orch/fsm"
 	"orch/fsm/appspec"
 )
-
-// pumaCommandRE matches Puma and the server of Rails, also in a shell script, but not a task such as 'rails jobs:work'.
-var pumaCommandRE = regexp.MustCompile(`(^|[\s/;&"'])(puma|rails\s+(s|server))($|[\s;&"'])`)
-
-// keepAliveNote advises keep_alive for a new service that runs Puma, whose threads stay with kept connections.
-func keepAliveNote(spec appspec.Spec, p Plan) string {
-	servesHTTP1 := spec.Protocol != appspec.TCP && spec.Protocol != appspec.HTTP2 && !spec.RunOnce
-	if p.Base != 0 || spec.KeepAlive != nil || !servesHTTP1 {
-		return ""
-	}
-	if !pumaCommandRE.MatchString(strings.Join(slices.Concat(spec.Entrypoint, spec.Command), " ")) {
-		return ""
-	}
-
-	return "Puma before version 7 lets requests time out when connections to it are reused: " +
-		"set 'keep_alive: false' (in a Compose file, under x-orch)"
-}
 
 // maxSuggestedWorkers keeps the suggested max_in_flight within the range of that key.
 const maxSuggestedWorkers = 500_000

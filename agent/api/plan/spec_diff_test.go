@@ -51,3 +51,10 @@ func TestDiffShowsEachAlertRule(t *testing.T) {
 		t.Errorf("changes = %v, want %v", got, want)
 	}
 }
+
+func TestDiffTellsKeepAliveAndBufferFromTheirDefaults(t *testing.T) {
+	got := Diff(appspec.Spec{}, appspec.Spec{KeepAlive: new(true), Buffer: new(false)})
+	if want := []Change{{"buffer", "", "false"}, {"keep_alive", "", "true"}}; !slices.Equal(got, want) {
+		t.Errorf("changes = %v, want %v", got, want)
+	}
+}

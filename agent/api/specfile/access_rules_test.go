@@ -34,6 +34,23 @@ func TestValidProxyOptionsRoundTrip(t *testing.T) {
 	}
 }
 
+// Neither value of these keys may be taken for a default, and left out.
+func TestKeepAliveAndBufferArePrintedAsWritten(t *testing.T) {
+	for _, keys := range []string{
+		"keep_alive: true", "keep_alive: false", "buffer: true", "buffer: false", "buffer: false\nprotocol: http2",
+	} {
+		specs, err := Parse("f", proxyOptionsFile(keys))
+		if err != nil {
+			t.Fatalf("%s: %v", keys, err)
+		}
+
+		text, err := Marshal(specs[0].WithDefaults())
+		if want, _, _ := strings.Cut(keys, "\n"); err != nil || !strings.Contains(string(text), want) {
+			t.Errorf("printed %q, %v; want %q", text, err, want)
+		}
+	}
+}
+
 func TestAllowAcceptsAddressesAndPrefixes(t *testing.T) {
 	specs, err := Parse("f", proxyOptionsFile("allow: [192.0.2.7, '::1', 2001:db8::/32, '::ffff:192.0.2.8', '::ffff:10.0.0.0/104']"))
 	if err != nil {
@@ -107,6 +124,8 @@ func TestInvalidProxyOptionsAreExplainedWithoutSecrets(t *testing.T) {
 		{"private: true\nports: [{public: 81, container: 22}]\nrate_limit: {requests: 1}", "rate_limit: has no effect"},
 		{"protocol: tcp\nkeep_alive: false", "keep_alive: has no effect on a TCP"},
 		{"protocol: http2\nkeep_alive: false", "keep_alive: cannot be false with 'protocol: http2'"},
+		{"protocol: tcp\nbuffer: false", "buffer: has no effect on a TCP"},
+		{"run_once: true\nbuffer: true", "buffer: cannot be set for a service that runs once"},
 		{"max_in_flight: -1", "max_in_flight: expected 1 to 1000000 requests from each node to one container, got -1"},
 		{"max_in_flight: 1000001", "got 1000001; omit it for no limit"},
 		{"max_in_flight: auto", `max_in_flight: expected an integer, got "auto"`},

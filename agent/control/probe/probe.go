@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"time"
 
 	"orch/fsm/appspec"
@@ -17,14 +18,14 @@ import (
 // while a host on the same network responds within a few ms.
 const dialTimeout = 500 * time.Millisecond
 
-// maxHealthBody is how many bytes of a response are read so that its connection can be reused.
+// maxHealthBody is how many bytes of a response are read, so that the server can finish it.
 const maxHealthBody = 4 << 10
 
 // DialFunc opens a connection, like net.Dialer.DialContext.
 type DialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
 
-// Prober runs health checks over the network. It reuses HTTP/1 connections, so that a probe per
-// second does not cost a connection per second.
+// Prober runs health checks over the network. It reuses HTTP/1 connections only for a spec with 'keep_alive: true'.
+// Puma before version 7 keeps a thread waiting on a kept connection after each response.
 type Prober struct {
 	dial  DialFunc
 	http  *http.Transport
@@ -98,13 +99,17 @@ func (p *Prober) probeWithHeader(ctx context.Context, addr string, s appspec.Spe
 // probeHTTP runs an HTTP health check. Only a 2xx status is healthy, and redirects are not
 // followed.
 func (p *Prober) probeHTTP(ctx context.Context, addr string, s appspec.Spec, header http.Header) error {
+	if !s.AlwaysReusesConnections() && s.Protocol != appspec.HTTP2 {
+		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: resetOnClose})
+	}
+
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+s.Health.Path, nil)
 	if err != nil {
 		return err
 	}
 	maps.Copy(req.Header, header)
 	req.Host = s.Health.Host
-	req.Close = !s.ReusesConnections()
+	req.Close = !s.AlwaysReusesConnections()
 
 	transport := p.http
 	if s.Protocol == appspec.HTTP2 {
@@ -121,7 +126,15 @@ func (p *Prober) probeHTTP(ctx context.Context, addr string, s appspec.Spec, hea
 		return StatusFailure(s, addr, resp.StatusCode, resp.Header.Get("Location"))
 	}
 
-	// The status decides. The body is read only so that the connection can be reused.
+	// The status decides, whatever the body has.
 	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, maxHealthBody))
 	return nil
+}
+
+// resetOnClose makes a connection end with a reset. Connection tracking then forgets it after 10 s instead of 120,
+// which counts on a leader that checks hundreds of containers each second.
+func resetOnClose(info httptrace.GotConnInfo) {
+	if conn, ok := info.Conn.(interface{ SetLinger(int) error }); ok {
+		_ = conn.SetLinger(0) // otherwise it closes as usual
+	}
 }

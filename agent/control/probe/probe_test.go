@@ -1,15 +1,17 @@
 package probe
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
 	"strings"
-	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -115,27 +117,25 @@ func TestProbeSendsHostHeader(t *testing.T) {
 	}
 }
 
-func TestProbeReusesConnection(t *testing.T) {
-	var conns atomic.Int32
-	srv := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `{"ok":true}`) }))
-	srv.Config.ConnState = func(_ net.Conn, s http.ConnState) {
-		if s == http.StateNew {
-			conns.Add(1)
+func TestProbeEndsItsConnectionWithAReset(t *testing.T) {
+	ended := make(chan error, 1)
+	addr := testutil.Serve(t, func(conn *net.TCPConn) {
+		if _, err := http.ReadRequest(bufio.NewReader(conn)); err != nil {
+			ended <- err
+			return
 		}
-	}
-	srv.Start()
-	defer srv.Close()
+		fmt.Fprint(conn, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
+		_, err := io.Copy(io.Discard, conn)
+		ended <- err
+	})
 	p := New(nil)
 	defer p.Close()
-	for range 20 {
-		if err := p.Check(context.Background(), srv.Listener.Addr().String(),
-			appspec.Spec{Health: appspec.Health{Path: "/"}},
-			time.Minute); err != nil {
-			t.Fatal(err)
-		}
+
+	if err := p.Check(t.Context(), addr, appspec.Spec{Health: appspec.Health{Path: "/"}}, time.Minute); err != nil {
+		t.Fatal(err)
 	}
-	if n := conns.Load(); n != 1 {
-		t.Errorf("got %d connections for 20 probes, want 1", n)
+	if err := <-ended; !errors.Is(err, syscall.ECONNRESET) {
+		t.Errorf("the server read %v, want a reset", err)
 	}
 }
 
@@ -182,7 +182,10 @@ func TestProbesFollowKeepAlive(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer server.Close()
 
-	for keepAlive, want := range map[bool]int{true: 1, false: 3} {
+	for name, c := range map[string]struct {
+		keepAlive *bool
+		want      int
+	}{"true": {new(true), 1}, "false": {new(false), 3}, "not set": {nil, 3}} {
 		dials := 0
 		p := New(func(ctx context.Context, network, addr string) (net.Conn, error) {
 			dials++
@@ -190,14 +193,14 @@ func TestProbesFollowKeepAlive(t *testing.T) {
 		})
 		defer p.Close()
 
-		s := appspec.Spec{KeepAlive: &keepAlive, Health: appspec.Health{Path: "/health"}}
+		s := appspec.Spec{KeepAlive: c.keepAlive, Health: appspec.Health{Path: "/health"}}
 		for range 3 {
 			if err := p.Check(t.Context(), server.Listener.Addr().String(), s, time.Minute); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if dials != want {
-			t.Errorf("keep_alive %v: %d connections, want %d", keepAlive, dials, want)
+		if dials != c.want {
+			t.Errorf("keep_alive %s: %d connections, want %d", name, dials, c.want)
 		}
 	}
 }

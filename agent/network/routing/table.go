@@ -39,7 +39,7 @@ func Table(v *fsm.State, self string, restarts *LocalRestarts) proxy.Table {
 			Compress: s.Spec.Compress, Allow: specfile.AllowedPrefixes(s.Spec),
 			DenyAddresses: specfile.DeniedPrefixes(s.Spec), DenyAgents: s.Spec.Deny.Agents,
 			Expected: v.ExpectsContainer(s), Unchecked: s.Spec.HealthType() == appspec.HealthNone,
-			SlowAfter: s.Spec.Alert.MaxP95(), FirstStart: isFirstStart(s), NoKeepAlive: !s.Spec.ReusesConnections(),
+			SlowAfter: s.Spec.Alert.MaxP95(), FirstStart: isFirstStart(s), Stopped: v.StaysStopped(s),
 			FailsTogether: v.FailsTogether(s.Name), MaxInFlight: s.Spec.MaxInFlight, LostNodes: lost,
 		}
 
@@ -79,12 +79,25 @@ func Table(v *fsm.State, self string, restarts *LocalRestarts) proxy.Table {
 		p.WatchFirstResponse = fsm.WatchesFirstResponse(v, s)
 		p.RotateRounds = v.HasRegression(s)
 		p.ClientAddress = clientAddressMode(s)
+		addForwarding(&p, v, s.Spec)
 		addReadiness(&p, v, s)
 		addPreview(&p, v, s)
 		t.Services = append(t.Services, p)
 	}
 
 	return t
+}
+
+// addForwarding sets how bodies and connections are handled. The defaults begin with the level at which a spec can
+// turn them off.
+func addForwarding(p *proxy.Service, v *fsm.State, s appspec.Spec) {
+	p.NoKeepAlive = s.NeverReusesConnections()
+	if v.AtLevel() < fsm.SafeDefaultsLevel {
+		return
+	}
+
+	p.KeepAliveIfBusy = s.KeepAlive == nil
+	p.Buffer = s.BuffersBodies()
 }
 
 func clientAddressMode(s fsm.Service) proxy.ClientAddressMode {

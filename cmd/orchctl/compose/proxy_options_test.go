@@ -71,18 +71,27 @@ func TestAlertIsReadFromTheExtension(t *testing.T) {
 	}
 }
 
-func TestKeepAliveChangesNoContainer(t *testing.T) {
-	p, err := convertWithExtension(t, "keep_alive: false", "")
-	if err != nil {
-		t.Fatal(err)
-	}
+func TestKeepAliveAndBufferChangeNoContainer(t *testing.T) {
 	without, err := convertWithExtension(t, "", "")
 	if err != nil {
 		t.Fatal(err)
 	}
+	unset := findSpec(t, without, "web")
+	if unset.KeepAlive != nil || unset.Buffer != nil {
+		t.Errorf("spec = %+v, want neither keep_alive nor buffer", unset)
+	}
 
-	if s := findSpec(t, p, "web"); s.ReusesConnections() || !appspec.SameContainers(s, findSpec(t, without, "web")) {
-		t.Errorf("spec = %+v, want the same containers without keep-alive", s)
+	for _, on := range []bool{true, false} {
+		p, err := convertWithExtension(t, fmt.Sprintf("keep_alive: %t, buffer: %t", on, on), "")
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		s := findSpec(t, p, "web")
+		hasBoth := s.KeepAlive != nil && *s.KeepAlive == on && s.Buffer != nil && *s.Buffer == on
+		if !hasBoth || !appspec.SameContainers(s, unset) {
+			t.Errorf("spec = %+v, want the same containers, with both keys %t", s, on)
+		}
 	}
 }
 
