@@ -73,7 +73,10 @@ func (s *Server) currentStats(_ http.ResponseWriter, r *http.Request) (any, erro
 	}
 
 	end, seconds := s.stats.lastSecond(), int64(window/time.Second)
-	reports, missing := s.stats.collect(r.Context(), v.Nodes, stats.Query{Current: true, From: end - seconds, Step: seconds})
+	q := stats.Query{Current: true, From: end - seconds, Step: seconds}
+	reports, missing := s.stats.collect(r.Context(), v.Nodes, q)
+	dropTCPLatency(v, q, reports)
+
 	out := mergeCurrent(v, reports)
 	if s.scope != nil {
 		out = withOwnTotals(out, reports)
@@ -131,6 +134,8 @@ func (s *Server) statsHistory(_ http.ResponseWriter, r *http.Request) (any, erro
 	}
 
 	reports, missing := s.stats.collect(r.Context(), nodes, q)
+	dropTCPLatency(v, q, reports)
+
 	return api.StatsHistory{StepMS: q.Step * 1000, Points: mergeHistory(q, reports, detail), Missing: missing}, nil
 }
 
@@ -274,6 +279,8 @@ func (s *Server) statsPeriod(_ http.ResponseWriter, r *http.Request) (any, error
 
 	nodes := slices.DeleteFunc(slices.Clone(v.Nodes), func(n fsm.Node) bool { return n.Joined/1000 >= q.End() })
 	reports, missing := s.stats.collect(r.Context(), nodes, q)
+	dropTCPLatency(v, q, reports)
+
 	end := min(q.End(), s.stats.lastSecond())
 	out := api.StatsPeriod{
 		Since: time.Unix(q.From, 0).UTC(), Until: time.Unix(end, 0).UTC(), StepMS: q.Step * 1000,

@@ -1,12 +1,14 @@
 package server
 
 import (
+	"cmp"
 	"math"
 	"time"
 
 	"orch/agent/api"
 	"orch/agent/api/stats"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // sampleSum adds up what several nodes measured in the same period.
@@ -96,6 +98,32 @@ func usageOf(u stats.Usage) *api.Usage {
 		return nil
 	}
 	return &api.Usage{CPU: roundFigure(float64(u.CPU)), MemoryBytes: uint64(u.Memory), DiskBytes: uint64(u.Disk)}
+}
+
+// dropTCPLatency leaves the TCP services in reports without percentiles. Their histograms only count connections, and
+// those of 1.0.0 have the connections' lifetimes. A node leaves them out of its own sums.
+func dropTCPLatency(v *fsm.State, q stats.Query, reports []stats.Report) {
+	drop := func(samples []stats.Sample) {
+		for i, s := range samples {
+			samples[i] = s.WithoutLatency()
+		}
+	}
+
+	for _, sv := range v.Services {
+		if sv.Spec.Protocol != appspec.TCP {
+			continue
+		}
+
+		for _, r := range reports {
+			if s, ok := r.Services[sv.Name]; ok {
+				r.Services[sv.Name] = s.WithoutLatency()
+			}
+			drop(r.Totals[sv.Name])
+			if cmp.Or(q.Service, q.Services) == sv.Name {
+				drop(r.Points)
+			}
+		}
+	}
 }
 
 func sumPoint(i int, reports ...stats.Report) *sampleSum {

@@ -14,6 +14,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/api/stats"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 type statsCluster struct {
@@ -92,6 +93,32 @@ func TestStatsAreMergedAcrossNodes(t *testing.T) {
 				t.Fatal(err)
 			}
 			wantJSON([]any{h.Points[59].Traffic.Requests, h.Points[59].Replicas}, want)
+		}
+	})
+}
+
+func TestTCPServiceHasNoPercentiles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := startStatsCluster(t)
+		cluster.state.Services[1].Spec.Protocol = appspec.TCP
+		c := cluster.client("n1")
+		time.Sleep(2 * time.Minute)
+
+		current, currentErr := c.Stats(t.Context(), api.StatsQuery{Service: "web"})
+		history, historyErr := c.StatsHistory(t.Context(), api.StatsHistoryQuery{Service: "web", Range: time.Minute})
+		period, periodErr := c.StatsPeriod(t.Context(),
+			api.StatsPeriodQuery{Service: "web", Since: time.Now().Add(-2 * time.Minute)})
+		if err := errors.Join(currentErr, historyErr, periodErr); err != nil {
+			t.Fatal(err)
+		}
+
+		for name, got := range map[string]*api.Traffic{
+			"current": current.Services[0].Traffic, "history": history.Points[0].Traffic,
+			"period": period.Services[0].Traffic, "point of the period": period.Points[0].Traffic,
+		} {
+			if got == nil || got.Requests == 0 || got.P50MS+got.P95MS+got.P99MS != 0 {
+				t.Errorf("%s: traffic = %+v, want connections without percentiles", name, got)
+			}
 		}
 	})
 }

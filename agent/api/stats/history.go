@@ -42,7 +42,7 @@ func (r *Recorder) historyReport(q Query, files *Files) Report {
 		points, out.Totals[name] = read(name)
 		for i, p := range points {
 			if tcp[name] && len(services) > 1 {
-				p = p.withoutLatency()
+				p = p.WithoutLatency()
 			}
 			sum := &out.Points[i]
 			sum.addCounts(p)

@@ -48,7 +48,7 @@ type Reading struct {
 	Responses []Responses
 	// Services has every service. The history of any other is deleted.
 	Services map[string]Replicas
-	// TCP has the services whose latency is the duration of a connection. That of the node excludes them.
+	// TCP has the services that count connections instead of requests. The node's latency excludes them.
 	TCP map[string]bool
 	// Stale is set if the numbers of replicas may be out of date.
 	Stale bool
@@ -166,7 +166,7 @@ func (r *Recorder) record(in Reading, seconds uint16) {
 		}
 		s.extend(added)
 		if in.TCP[c.Service] {
-			added = added.withoutLatency()
+			added = added.WithoutLatency()
 		}
 		node.extend(added)
 		traffic[c.Service] = s

@@ -191,8 +191,8 @@ func (s *Sample) addCounts(other Sample) {
 	s.PeakMemory, s.MemoryLimit = max(s.PeakMemory, other.PeakMemory), max(s.MemoryLimit, other.MemoryLimit)
 }
 
-// withoutLatency turns the requests of a TCP service into connections, whose durations would distort a sum.
-func (s Sample) withoutLatency() Sample {
+// WithoutLatency turns the requests of a TCP service into connections, whose durations are no latency.
+func (s Sample) WithoutLatency() Sample {
 	s.Connections = uint32(s.Requests())
 	s.Latency = nil
 	s.Long = nil

@@ -51,7 +51,7 @@ and its containers.
              that its proxy received
   REQ/S      requests per second; for a container, over the last 5 seconds
   5XX        responses with a server error within the window
-  P50-P99    estimated latency percentiles
+  P50-P99    estimated latency percentiles; a TCP service has none
   CPU        in cores; for a node, that of the whole machine, like MEMORY
   DISK       the file system of the node's data directory
 
