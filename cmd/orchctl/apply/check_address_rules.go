@@ -21,16 +21,7 @@ func (a *applier) checkAddressRules(file specFile, specs []appspec.Spec) error {
 			continue
 		}
 
-		config := webconfig.New(webconfig.Container{Image: spec.Image, Port: spec.WithDefaults().ContainerPort,
-			Command: slices.Concat(spec.Entrypoint, spec.Command), Env: spec.Environment()})
-		var imported []string
-		visitMountedFiles(spec, file.binds, func(f mountedFile) {
-			config.Add(webconfig.File{Path: f.path, Content: f.content, IsMount: f.isMount})
-			if f.isImported {
-				imported = append(imported, f.path)
-			}
-		})
-
+		config, imported := readWebConfig(file, spec)
 		rule, found, err := config.FindOpenRule(a.nodeAddresses)
 		if err != nil {
 			return fmt.Errorf("service %s: compare its address rules with the nodes' addresses: %w", spec.Name, err)
@@ -48,6 +39,19 @@ func (a *applier) checkAddressRules(file specFile, specs []appspec.Spec) error {
 	}
 
 	return errors.Join(refusals...)
+}
+
+// readWebConfig returns the configuration that a service mounts, and those of its files that a volume imports.
+func readWebConfig(file specFile, spec appspec.Spec) (config *webconfig.Config, imported []string) {
+	config = webconfig.New(webconfig.Container{Image: spec.Image, Port: spec.WithDefaults().ContainerPort,
+		Command: slices.Concat(spec.Entrypoint, spec.Command), Env: spec.Environment()})
+	visitMountedFiles(spec, file.binds, func(f mountedFile) {
+		config.Add(webconfig.File{Path: f.path, Content: f.content, IsMount: f.isMount})
+		if f.isImported {
+			imported = append(imported, f.path)
+		}
+	})
+	return config, imported
 }
 
 func describeOpenRule(service string, rule webconfig.OpenRule, imported []string) string {

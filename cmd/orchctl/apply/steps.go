@@ -121,6 +121,7 @@ func (a *applier) applyInput(input compose.Input) error {
 	}
 
 	a.warnOfDockerResolver(file, specs)
+	a.warnOfRedirectLoops(file, specs)
 	a.readOnlyProjectsOf(specs)
 	if a.takeOver {
 		return a.takeOverFrom(input, change{file: file, specs: specs}, volumes)

@@ -1,6 +1,6 @@
 // Package webconfig reads the nginx and Apache configuration that a container mounts, and finds the address rules
-// that every visitor passes behind the nodes' proxy. It does not see the files of the image, and it ignores what it
-// does not understand.
+// that every visitor passes behind the nodes' proxy, and the redirects that loop there. It does not see the files of
+// the image, and it ignores what it does not understand.
 package webconfig
 
 import (
