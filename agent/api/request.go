@@ -27,8 +27,13 @@ type RecordedRequest struct {
 	// Number and Revision are those of the last container that was tried, if any.
 	Number   int    `json:"number,omitempty"`
 	Revision uint64 `json:"revision,omitempty"`
-	Method   string `json:"method"`
-	Host     string `json:"host"`
+	// ID is the X-Request-Id that the container got. If Count is above 1, it is that of the first request.
+	ID string `json:"id,omitempty"`
+	// Client is the address that the access rules use, if all the counted requests have the same. The role read
+	// gets only its network, such as 198.51.100.0/24.
+	Client string `json:"client,omitempty"`
+	Method string `json:"method"`
+	Host   string `json:"host"`
 	// Path has no query, and :id for each segment that may be a number, an ID or a token.
 	Path       string  `json:"path"`
 	Status     int     `json:"status"`
@@ -66,6 +71,9 @@ type RequestGroup struct {
 	Reason   string    `json:"reason,omitempty"`
 	Refusal  bool      `json:"refusal,omitempty"` // see RecordedRequest.IsRefusal
 	Host     string    `json:"host,omitempty"`    // only of NoService, whose requests have often named a wrong one
+	// LastID and LastClient are those of the record at Last.
+	LastID     string `json:"last_id,omitempty"`
+	LastClient string `json:"last_client,omitempty"`
 }
 
 // RequestReport is the response to a RequestQuery.

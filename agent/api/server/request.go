@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math"
 	"net/http"
+	"net/netip"
 	"slices"
 
 	"orch/agent/api"
@@ -62,6 +63,7 @@ func (s *Server) searchRequests(w http.ResponseWriter, r *http.Request) {
 	groups := newRequestSummary()
 	latest := latestRequests{limit: each}
 	mask := s.secretMask(r)
+	seesAddresses := s.identify(r).Role != fsm.RoleRead
 
 	err = s.searchLogsInScope(r.Context(), q, func(e api.LogEntry) error {
 		var request api.RecordedRequest
@@ -80,6 +82,10 @@ func (s *Server) searchRequests(w http.ResponseWriter, r *http.Request) {
 		request.Service = e.Service
 		request.Node = e.Node
 		request.Path = mask.Hide(e.Service, request.Path)
+		request.ID = mask.Hide(e.Service, request.ID)
+		if !seesAddresses {
+			request.Client = clientNetwork(request.Client)
+		}
 		out.Count += request.Count
 
 		if each == 0 {
@@ -93,6 +99,20 @@ func (s *Server) searchRequests(w http.ResponseWriter, r *http.Request) {
 
 	out.Groups, out.Requests = groups.sorted(), latest.sorted()
 	reply(w, out, err)
+}
+
+// clientNetwork returns the /24 or /48 of an address, which is as much as 'orchctl clients' shows.
+func clientNetwork(client string) string {
+	addr, err := netip.ParseAddr(client)
+	if err != nil {
+		return ""
+	}
+
+	bits := 48
+	if addr.Is4() {
+		bits = 24
+	}
+	return netip.PrefixFrom(addr, bits).Masked().String()
 }
 
 // maxRequestGroups limits the paths that one response tells apart, among refusals and among other requests.
@@ -143,7 +163,7 @@ func lastRequests(list []api.RecordedRequest, n int) []api.RecordedRequest {
 	return list[max(0, len(list)-n):]
 }
 
-// requestGroups has keys without the counts and times.
+// requestGroups has keys without the counts, the times and the last request.
 type requestGroups map[api.RequestGroup]*requestGroup
 
 type requestGroup struct {
@@ -169,6 +189,7 @@ func (groups requestGroups) add(r api.RecordedRequest) {
 	g.Count += r.Count
 	g.WorstMS = max(g.WorstMS, r.DurationMS, r.WorstMS)
 	g.Last = r.At
+	g.LastID, g.LastClient = r.ID, r.Client
 	unit := math.Pow(10, math.Floor(math.Log10(max(1, r.DurationMS)))-2)
 	g.durations[roundFigure(math.Round(r.DurationMS/unit)*unit)] += r.Count
 }

@@ -161,3 +161,35 @@ func TestOnlyRequestsOfNoServiceAreGroupedByHost(t *testing.T) {
 		}
 	}
 }
+
+func TestReadersSeeOnlyTheNetworkOfAClient(t *testing.T) {
+	stored := &storedRequests{requests: []api.RecordedRequest{
+		{Slow: true, Count: 1}, // as 1.0.0 stored it
+		{Slow: true, Count: 1, ID: "a", Client: "2001:db8:1:2::3"},
+		{Slow: true, Count: 1, ID: "b", Client: "198.51.100.7"},
+	}}
+	n := startTwoProjects(t)
+
+	for role, want := range map[fsm.Role][]string{
+		fsm.RoleRead:   {"", "2001:db8:1::/48", "198.51.100.0/24"},
+		fsm.RoleDeploy: {"", "2001:db8:1:2::3", "198.51.100.7"},
+	} {
+		c := stored.client(n, api.Identity{Name: "ann", Role: role})
+		listed, listErr := c.Requests(t.Context(), api.RequestQuery{Each: 10})
+		grouped, groupErr := c.Requests(t.Context(), api.RequestQuery{})
+		if err := errors.Join(listErr, groupErr); err != nil {
+			t.Fatal(err)
+		}
+
+		var clients []string
+		for _, r := range listed.Requests {
+			clients = append(clients, r.Client)
+		}
+		if !slices.Equal(clients, want) || listed.Requests[1].ID != "a" {
+			t.Errorf("role %s: requests = %+v, want IDs and the clients %q", role, listed.Requests, want)
+		}
+		if g := grouped.Groups; len(g) != 1 || g[0].LastID != "b" || g[0].LastClient != want[2] {
+			t.Errorf("role %s: groups = %+v, want one whose last request is b, from %s", role, g, want[2])
+		}
+	}
+}

@@ -28,6 +28,8 @@ const (
 	// Refusals are counted apart. In one interval, those like each other share a record. A service has at most
 	// maxRefusalRecords for each reason, and one for api.OtherPaths.
 	maxRefusalRecords = 10
+	// maxRequestID is the longest X-Request-Id that the proxy passes on.
+	maxRequestID = 128
 	// maxRequestFiles is the size of all files, in bytes. Refusals give way first, and then the service that has
 	// the most.
 	maxRequestFiles = 128 << 20
@@ -64,11 +66,17 @@ type RequestLog struct {
 // requestBatch has the records of one service since the last flush, oldest first.
 type requestBatch struct {
 	records []api.RecordedRequest
-	// last is the index of the latest record of each kind. A kind has no time, duration or count.
+	// last is the index of the latest record of each kind. A kind has no time, count or requestDetails.
 	last map[api.RecordedRequest]int
 	// refusals counts the records of refusals by their reason, and others the remaining records.
 	refusals map[string]int
 	others   int
+}
+
+// requestDetails are what differs between the requests of one kind.
+type requestDetails struct {
+	id, client string
+	ms         float64
 }
 
 // NewRequestLog starts nothing.
@@ -102,16 +110,21 @@ func (l *RequestLog) Record(r proxy.RecordedRequest) {
 		}
 	}
 
+	details := requestDetails{id: printable(r.ID, maxRequestID), ms: float64(r.Latency.Microseconds()) / 1000}
+	if r.Client.IsValid() {
+		details.client = r.Client.Unmap().WithZone("").String()
+	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
 	if l.batches[owner] == nil {
 		l.batches[owner] = &requestBatch{last: map[api.RecordedRequest]int{}, refusals: map[string]int{}}
 	}
-	l.batches[owner].add(kind, float64(r.Latency.Microseconds())/1000)
+	l.batches[owner].add(kind, details)
 }
 
-func (b *requestBatch) add(kind api.RecordedRequest, ms float64) {
+func (b *requestBatch) add(kind api.RecordedRequest, details requestDetails) {
 	if _, known := b.last[kind]; !known && b.isFullFor(kind) {
 		kind = api.RecordedRequest{
 			Path: api.OtherPaths, Status: kind.Status, Failed: kind.Failed, Slow: kind.Slow, Reason: kind.Reason,
@@ -121,7 +134,10 @@ func (b *requestBatch) add(kind api.RecordedRequest, ms float64) {
 	i, known := b.last[kind]
 	if known && (kind.IsRefusal() || b.others >= maxSingleRequests) {
 		r := &b.records[i]
-		r.Count, r.WorstMS = r.Count+1, max(r.WorstMS, r.DurationMS, ms)
+		r.Count, r.WorstMS = r.Count+1, max(r.WorstMS, r.DurationMS, details.ms)
+		if r.Client != details.client {
+			r.Client = "" // the first client would be blamed for the others
+		}
 		return
 	}
 
@@ -133,7 +149,8 @@ func (b *requestBatch) add(kind api.RecordedRequest, ms float64) {
 
 	b.last[kind] = len(b.records)
 	kind.At = time.Now()
-	kind.DurationMS = ms
+	kind.ID, kind.Client = details.id, details.client
+	kind.DurationMS = details.ms
 	kind.Count = 1
 	b.records = append(b.records, kind)
 }

@@ -3,6 +3,7 @@ package logs
 import (
 	"encoding/json"
 	"log/slog"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"testing"
@@ -45,6 +46,7 @@ func searchRequests(t *testing.T, h *History, projects ...string) (found []api.R
 var failedOrder = proxy.RecordedRequest{
 	Service: "shop", Number: 2, Build: 1, Method: "GET", Host: "shop.example", Target: "/orders/17?key=x",
 	Status: 500, Latency: 3 * time.Millisecond, Failed: true,
+	ID: "4f2a", Client: netip.MustParseAddr("198.51.100.7"),
 }
 
 func TestRecordedRequestsSurviveARestartAndATornFile(t *testing.T) {
@@ -64,7 +66,7 @@ func TestRecordedRequestsSurviveARestartAndATornFile(t *testing.T) {
 	second.Record(failedOrder)
 	want := api.RecordedRequest{
 		Service: "shop", Number: 2, Revision: 2, Method: "GET", Host: "shop.example", Path: "/orders/:id",
-		Status: 500, DurationMS: 3, Failed: true, Count: 1,
+		Status: 500, DurationMS: 3, Failed: true, Count: 1, ID: "4f2a", Client: "198.51.100.7",
 	}
 	if found, notices := searchRequests(t, history); len(found) != 2 || found[0] != want || notices != 1 {
 		t.Errorf("found %+v and %d notices, want twice %+v and a notice of the damage", found, notices, want)
@@ -81,6 +83,7 @@ func TestFloodIsSampledWithTheRightCount(t *testing.T) {
 		r := failedOrder
 		r.Target = "/" + string(rune('g'+i%20)) + "/" + string(rune('g'+i/20%20))
 		r.Latency = time.Duration(i) * time.Millisecond
+		r.ID = time.Duration(i).String()
 		l.Record(r)
 	}
 	l.Record(proxy.RecordedRequest{Service: "web", Target: "/report", Status: 200, Slow: true})
@@ -91,6 +94,29 @@ func TestFloodIsSampledWithTheRightCount(t *testing.T) {
 	}
 	if len(found) > maxRequestRecords+2 || counts["shop"] != flood || counts["web"] != 1 || worst != flood-1 {
 		t.Errorf("%d records count %v, with the worst at %v ms; want few that count all", len(found), counts, worst)
+	}
+}
+
+func TestSharedRecordNamesOnlyAClientThatSentAll(t *testing.T) {
+	ann, bob := netip.MustParseAddr("198.51.100.7"), netip.MustParseAddr("2001:db8::1")
+	for name, c := range map[string]struct {
+		clients []netip.Addr
+		want    string
+	}{
+		"one client":  {[]netip.Addr{bob, bob, bob}, "2001:db8::1"},
+		"two clients": {[]netip.Addr{ann, bob, ann}, ""},
+		"unknown":     {[]netip.Addr{{}, {}, {}}, ""},
+	} {
+		l, history := openRequestLog(t.TempDir())
+		for _, client := range c.clients {
+			r := rateLimited(0)
+			r.Client = client
+			l.Record(r)
+		}
+
+		if found, _ := searchRequests(t, history); len(found) != 1 || found[0].Client != c.want {
+			t.Errorf("%s: found %+v, want one record with the client %q", name, found, c.want)
+		}
 	}
 }
 

@@ -36,10 +36,11 @@ Without a name it shows the whole project. If no project is chosen, as with -p '
 services, and under no_service the requests that matched no route.
 
 Paths have no query, and :id in place of numbers, IDs and tokens. In a flood, one line of --each
-stands for COUNT similar requests.`,
+stands for COUNT similar requests. With -o wide, --each also shows the client and the X-Request-Id.`,
 		Example: `  orchctl requests web
   orchctl requests -p shop --slow --since 12h
-  orchctl requests web --failed --each --since 03:10 --until 03:15`,
+  orchctl requests web --failed --each --since 03:10 --until 03:15
+  orchctl requests web --tail 10000 -o wide | grep REQUEST_ID`,
 	}
 
 	f := cmd.Flags()
@@ -119,7 +120,7 @@ func (a invocation) showRequests(ctx context.Context, c *api.Client, q api.Reque
 		case r.Count == 0:
 			fmt.Fprintln(w, noRequests(q))
 		case q.Each > 0:
-			writeRequests(w, r)
+			writeRequests(w, r, cli.TableWidth(a.Wide))
 		default:
 			writeRequestGroups(w, r.Groups)
 		}
@@ -192,11 +193,16 @@ func writeRequestGroups(w io.Writer, groups []api.RequestGroup) {
 	}
 }
 
-func writeRequests(w io.Writer, report api.RequestReport) {
+func writeRequests(w io.Writer, report api.RequestReport, wide cli.TableWidth) {
 	hasReason := func(r api.RecordedRequest) bool { return r.Reason != "" }
 	reasons := reasonColumn{slices.ContainsFunc(report.Requests, hasReason)}
 
-	fmt.Fprintln(w, "TIME\tCONTAINER\tREVISION\tMETHOD\tHOST\tPATH\tSTATUS\tDURATION\tCOUNT"+reasons.cell("REASON"))
+	header := "TIME\tCONTAINER\tREVISION\tMETHOD\tHOST\tPATH\tSTATUS\tDURATION\tCOUNT"
+	if wide {
+		header += "\tCLIENT\tID"
+	}
+	fmt.Fprintln(w, header+reasons.cell("REASON"))
+
 	var shown uint64
 	for _, r := range report.Requests {
 		container := r.Service + "/-"
@@ -217,6 +223,9 @@ func writeRequests(w io.Writer, report api.RequestReport) {
 		}
 		cli.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%d\t%s\t%d", cli.FormatTime(r.At), container, revision,
 			cli.OrDash(r.Method), cli.OrDash(r.Host), cli.OrDash(r.Path), r.Status, duration, r.Count)
+		if wide {
+			cli.Fprintf(w, "\t%s\t%s", cli.OrDash(r.Client), cli.OrDash(r.ID))
+		}
 		fmt.Fprintln(w, reasons.cell(r.Reason))
 		shown += r.Count
 	}

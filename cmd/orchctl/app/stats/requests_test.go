@@ -38,7 +38,7 @@ func TestRequestsTables(t *testing.T) {
 		Count: 364, Groups: slices.Repeat([]api.RequestGroup{group}, 52),
 		Requests: []api.RecordedRequest{
 			{Service: "web", Number: 2, Revision: 3, Method: "GET", Host: "shop", Path: "/:id", Status: 200,
-				DurationMS: 12000, Count: 1},
+				DurationMS: 12000, Count: 1, ID: "4f2a", Client: "198.51.100.7"},
 			{Service: "web", Method: "PUT", Host: path, Path: path, Status: 503, DurationMS: 1, WorstMS: 20, Count: 9},
 		},
 		Notices: []api.LogEntry{
@@ -48,7 +48,9 @@ func TestRequestsTables(t *testing.T) {
 	for args, want := range map[string][]string{
 		"":        {"web 7 12ms 200.0s - 500 GET /a", "2 more groups"},
 		"--each":  {"web/2 3 GET shop /:id 200 12.0s 1", "web/- - PUT", "503 1.0ms..20ms 9", "latest 10 of 364"},
-		"-o json": {`"count": 364`},
+		"-o json": {`"count": 364`, `"id": "4f2a"`, `"client": "198.51.100.7"`},
+
+		"--each -o wide": {"COUNT CLIENT ID", "12.0s 1 198.51.100.7 4f2a", "1.0ms..20ms 9 - -"},
 	} {
 		out, errOut, err := clitest.RunWithStreams(t, "requests web "+args)
 		clitest.WantText(t, out, want...)

@@ -13,6 +13,16 @@ const MAX_GROUPS = 20;
 /** The service under which nodes record the requests that matched no route. */
 const NO_SERVICE = 'no_service';
 
+/** @param {RequestGroup} g */
+function requestCell(g) {
+  const last = [g.last_client && `from ${g.last_client}`, g.last_id && `with ID ${g.last_id}`].filter(Boolean);
+  return [
+    h('span.mono', {}, `${g.method} ${g.host ?? ''}${g.path}`),
+    detail(g.reason),
+    detail(last.length > 0 && `last ${last.join(' ')}`),
+  ];
+}
+
 /** @param {RequestReport} report */
 export function requestTable({ count, groups, notices }) {
   // Refusals come last, so they get rows of their own.
@@ -21,7 +31,7 @@ export function requestTable({ count, groups, notices }) {
   return [
     rows.length === 0 ? h('p.body.muted', {}, 'None were recorded in this period.')
       : table(rows, (g) => `${g.method} ${g.host} ${g.path} ${g.status} ${g.reason} ${g.last}`, [
-        ['Request', (g) => [h('span.mono', {}, `${g.method} ${g.host ?? ''}${g.path}`), detail(g.reason)], 'path'],
+        ['Request', requestCell, 'path'],
         ['Status', (g) => h('span', { class: g.status >= 500 && 'toned bad' }, g.status), 'num'],
         ['Count', (g) => number(g.count), 'num'],
         ['Median', (g) => latency(g.median_ms), 'num'],

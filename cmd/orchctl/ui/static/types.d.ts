@@ -66,7 +66,7 @@ interface Point extends Figures { at: string; nodes?: number }
 interface StatsHistory { step_ms: number; points: Point[]; missing: MissingNode[] | null }
 interface RequestGroup {
   method: string; path: string; status: number; count: number; median_ms: number; worst_ms: number; last: string;
-  reason?: string; refusal?: boolean; host?: string;
+  reason?: string; refusal?: boolean; host?: string; last_id?: string; last_client?: string;
 }
 interface RequestReport { count: number; groups: RequestGroup[]; notices: { notice: string; line: string }[] }
 interface ClientEntry { name: string; requests: number; refused: number; request_share: number; time_share: number }

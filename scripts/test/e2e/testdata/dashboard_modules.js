@@ -230,6 +230,10 @@ function testRequestTable() {
   const reason = 'the request body is too large (max_body)';
   render(document.body, requestTable({ count: 1, groups: [{ ...group, status: 413, reason }], notices: [] }));
   expect('reason', document.querySelector('td .detail')?.textContent, reason);
+
+  const named = { ...group, last_id: '4f2a', last_client: '198.51.100.7' };
+  render(document.body, requestTable({ count: 1, groups: [named], notices: [] }));
+  expect('last request', document.querySelector('td .detail')?.textContent, 'last from 198.51.100.7 with ID 4f2a');
 }
 
 function testCrashLoopIsFolded() {
