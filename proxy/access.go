@@ -39,7 +39,7 @@ func (s *service) setAccessRules(old *service) {
 
 // admit applies the service's access rules and redirects, reads the sticky cookie, and counts the
 // request for autoscaling. target is as the client sent it.
-func (rs *requestState) admit(ctx context.Context, peer *peerInfo, h headerEditor, target string) (err error) {
+func (rs *requestState) admit(ctx context.Context, peer *peerInfo, h *header, target string) (err error) {
 	s := rs.service
 	if s.sticky != nil || len(s.LoginKey) > 0 {
 		rs.secure = peer.scheme == "https" || (peer.isTrustedProxy() && equalFold(h.get("X-Forwarded-Proto"), "https"))
@@ -100,7 +100,7 @@ func (rs *requestState) matchRedirect(target string) error {
 
 // checkAccess checks the password last, so that guessing is rate limited and a redirect does not
 // make a browser ask twice.
-func (rs *requestState) checkAccess(ctx context.Context, h headerEditor, target string) error {
+func (rs *requestState) checkAccess(ctx context.Context, h *header, target string) error {
 	s, client := rs.service, rs.sender.addr
 	if refusal := s.refusalOf(client, rs.sender.agent); refusal != nil {
 		return refusal
@@ -130,7 +130,7 @@ func (rs *requestState) checkAccess(ctx context.Context, h headerEditor, target 
 // answersPreflight reports whether an OPTIONS request is a CORS preflight that the service's headers
 // answer. Browsers send it without a password. It is not forwarded, because many applications serve
 // a page to any method.
-func (s *service) answersPreflight(h headerLookup) bool {
+func (s *service) answersPreflight(h *header) bool {
 	return h.get("Origin") != "" && h.get("Access-Control-Request-Method") != "" && h.get("Authorization") == "" &&
 		slices.ContainsFunc(s.Headers, func(h Header) bool { return equalFold(h.Name, "access-control-allow-origin") && h.Value != "" })
 }

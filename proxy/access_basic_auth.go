@@ -181,7 +181,7 @@ const loginCookiePrefix = "orch_login="
 const privateResponse = "Cache-Control: private\r\n"
 
 // checkLogin admits a request that has the login cookie or a password, and removes the cookie from h.
-func (rs *requestState) checkLogin(ctx context.Context, client clientKey, h headerEditor) error {
+func (rs *requestState) checkLogin(ctx context.Context, client clientKey, h *header) error {
 	mac := hmac.New(sha256.New, rs.service.LoginKey)
 	mac.Write(appendNormalizedHost(nil, rs.host))
 	cookie := loginCookiePrefix + base64.RawURLEncoding.EncodeToString(mac.Sum(nil))

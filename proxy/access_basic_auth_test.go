@@ -176,7 +176,7 @@ func TestLoginCookieAdmitsNothingElse(t *testing.T) {
 	var rs requestState
 	send := func(host string, from netip.Addr, name, value string) int {
 		rs.begin(p, "", "GET", host, "/", time.Now(), nil)
-		if err := rs.admit(t.Context(), &peerInfo{addr: from}, mapHeader{http.Header{name: {value}}}, "/"); err != nil {
+		if err := rs.admit(t.Context(), &peerInfo{addr: from}, headerOf(http.Header{name: {value}}), "/"); err != nil {
 			return responseFor(err).status
 		}
 		return http.StatusOK

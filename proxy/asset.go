@@ -10,7 +10,7 @@ import (
 )
 
 // Frameworks put a hash into the names of their static files, so during an update each build lacks the assets
-// of the other build's pages. Such a request is tried on the other build, on both request paths.
+// of the other build's pages. Such a request is tried on the other build.
 // The first response stays unread meanwhile, so that the client can still get it.
 
 // maxAssetWait limits the wait for the other build's response header, including the time to connect.
@@ -57,27 +57,27 @@ func (rs *requestState) isStaticFile() bool {
 
 // lacksAsset reports whether a response shows that its build does not have a static file.
 // The server of a single-page application responds to every unknown path with its page.
-func lacksAsset(requestPath string, code int, header headerLookup) bool {
+func lacksAsset(requestPath string, code int, h *header) bool {
 	kind := assetKindOf(requestPath)
 	if code == http.StatusNotFound {
 		return kind != notAnAsset
 	}
-	return code == http.StatusOK && kind == scriptOrStyle && isHTML(header)
+	return code == http.StatusOK && kind == scriptOrStyle && isHTML(h)
 }
 
 // hasAsset reports whether the other build's response should replace the first.
-func hasAsset(code int, header headerLookup) bool {
+func hasAsset(code int, h *header) bool {
 	switch code {
 	case http.StatusOK, http.StatusPartialContent:
-		return !isHTML(header)
+		return !isHTML(h)
 	case http.StatusNotModified:
 		return true
 	}
 	return false
 }
 
-func isHTML(header headerLookup) bool {
-	mediaType, _, _ := strings.Cut(header.get("Content-Type"), ";")
+func isHTML(h *header) bool {
+	mediaType, _, _ := strings.Cut(h.get("Content-Type"), ";")
 	return strings.EqualFold(strings.TrimSpace(mediaType), "text/html")
 }
 
@@ -100,12 +100,12 @@ type assetRetry struct {
 
 // beginAssetRetry is called with the claimed row's response to a request without a body.
 // It returns nil if the client should get that response at once.
-func (rs *requestState) beginAssetRetry(code int, header headerLookup) *assetRetry {
+func (rs *requestState) beginAssetRetry(code int, h *header) *assetRetry {
 	s := rs.latestService() // the page may come from a node that learned of the new build earlier
 	if s == nil || !s.hasOtherBuild(rs.upstream.Build) {
 		return nil
 	}
-	if rs.retriedAsset || !isSafeMethod(rs.method) || !lacksAsset(rs.path, code, header) {
+	if rs.retriedAsset || !isSafeMethod(rs.method) || !lacksAsset(rs.path, code, h) {
 		return nil
 	}
 
@@ -136,11 +136,11 @@ func (rs *requestState) latestService() *service {
 // claimOtherBuild does not wait for a full row, because the request holds a slot for which others may be waiting.
 func (rs *requestState) claimOtherBuild(s *service) *upstream {
 	first := rs.upstream
-	isUnsuitable := func(u *upstream) bool { return u.Build == first.Build || u.HTTP2 != first.HTTP2 }
+	isSameBuild := func(u *upstream) bool { return u.Build == first.Build }
 	withTurns := s.rowsWithTurns()
 
 	for _, rows := range [...][]*upstream{withTurns, s.rows[len(withTurns):]} {
-		candidates := slices.DeleteFunc(slices.Clone(rows), isUnsuitable)
+		candidates := slices.DeleteFunc(slices.Clone(rows), isSameBuild)
 		if u, _ := claimNext(candidates, first.assetTurn.Add(1), rs.tried, "", unlimited); u != nil {
 			return u
 		}
@@ -182,7 +182,7 @@ func (c *clientConn) retryMissingAsset(first *upstreamConn) *upstreamConn {
 		return first
 	}
 
-	retry := bufs.state.beginAssetRetry(bufs.resp.code, &bufs.resp)
+	retry := bufs.state.beginAssetRetry(bufs.resp.code, &bufs.resp.header)
 	if retry == nil {
 		return first
 	}
@@ -192,7 +192,7 @@ func (c *clientConn) retryMissingAsset(first *upstreamConn) *upstreamConn {
 	bufs.swapResponse(unused)
 
 	second, err := c.requestAsset(retry)
-	if err == nil && hasAsset(bufs.resp.code, &bufs.resp) {
+	if err == nil && hasAsset(bufs.resp.code, &bufs.resp.header) {
 		if c.attachUpstream(second) {
 			c.dropResponse(first, unused)
 		} else {
@@ -221,16 +221,11 @@ func (b *requestBuffers) swapResponse(other *requestBuffers) {
 // dropResponse ends a response that the client does not get. It keeps rc only if bufs has the whole body.
 func (c *clientConn) dropResponse(rc *upstreamConn, bufs *requestBuffers) {
 	resp := &bufs.resp
-	complete := resp.bodyLength(c.bufs.req.method) == int64(bufs.respW-bufs.respR)
-	if !complete || !resp.reusable() || rc.singleUse || c.bufs.req.singleUse {
+	if resp.bodyLength(c.bufs.req.method) != int64(bufs.respW-bufs.respR) {
 		rc.Close()
 		return
 	}
-
-	rc.markIdle(c.proxy.clients.now.Load(), resp.keepAliveSeconds)
-	if !rc.row.idle.put(rc) {
-		rc.Close()
-	}
+	c.keepOrClose(rc, resp)
 }
 
 // requestAsset sends the request to the retry's row, and parses its response header.
@@ -238,8 +233,7 @@ func (c *clientConn) requestAsset(retry *assetRetry) (*upstreamConn, error) {
 	ctx, cancel := context.WithDeadline(c.ctx, retry.deadline)
 	defer cancel()
 
-	const recentOnly = false
-	if rc := retry.row.idle.get(c.proxy.clients.now.Load(), recentOnly); rc != nil {
+	if rc := c.prepareAttempt(retry.row); rc != nil {
 		err := c.requestAssetOn(ctx, rc)
 		mayBeStale := c.bufs.respW == 0 && ctx.Err() == nil
 		if err == nil || !mayBeStale {
@@ -247,17 +241,17 @@ func (c *clientConn) requestAsset(retry *assetRetry) (*upstreamConn, error) {
 		}
 	}
 
-	rc, err := c.proxy.dial(ctx, retry.row.Addr)
+	rc, err := c.proxy.openUpstream(ctx, retry.row)
 	if err != nil {
 		return nil, err
 	}
-	rc.row = retry.row
 
 	return rc, c.requestAssetOn(ctx, rc)
 }
 
 // requestAssetOn is requestAsset on one connection, which it closes after an error.
 func (c *clientConn) requestAssetOn(ctx context.Context, rc *upstreamConn) error {
+	rc.singleUse = rc.singleUse || c.bufs.req.singleUse
 	stop := context.AfterFunc(ctx, func() { rc.SetDeadline(longAgo) }) // fails only on a closed connection
 	err := c.exchangeHeaders(rc)
 	if !stop() {
@@ -290,33 +284,4 @@ func (c *clientConn) exchangeHeaders(rc *upstreamConn) (err error) {
 			return nil
 		}
 	}
-}
-
-// retryMissingAsset returns first, unless it lacks a static file that another build has.
-func (e *httpExchange) retryMissingAsset(r *http.Request, first *http.Response) *http.Response {
-	if r.ContentLength != 0 {
-		return first
-	}
-
-	retry := e.state.beginAssetRetry(first.StatusCode, mapHeader{first.Header})
-	if retry == nil {
-		return first
-	}
-
-	ctx, cancel := context.WithCancel(r.Context())
-	timer := time.AfterFunc(time.Until(retry.deadline), cancel) // a deadline on ctx would also limit the body
-	second, _, err := e.send(r.WithContext(ctx), retry.row)
-	inTime := timer.Stop()
-
-	if err == nil && inTime && hasAsset(second.StatusCode, mapHeader{second.Header}) {
-		first.Body.Close()
-		retry.accept()
-		return second
-	}
-
-	if err == nil {
-		second.Body.Close()
-	}
-	retry.abandon()
-	return first
 }

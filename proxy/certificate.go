@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"net"
-	"net/http"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -293,17 +292,4 @@ func (r *request) forwardedAsHTTPS() bool {
 		}
 	}
 	return false
-}
-
-// intercept is clientConn.intercept for the net/http path.
-func (e *httpExchange) intercept(r *http.Request, path string) error {
-	certs := e.proxy.routing.Load().certs
-	if resp := certs.challengeResponse(path); resp != nil || r.TLS != nil {
-		return resp
-	}
-	origin := e.proxy.httpsOrigin(certs, r.Host, path)
-	if origin == "" || strings.EqualFold(r.Header.Get("X-Forwarded-Proto"), "https") {
-		return nil
-	}
-	return redirectResponse(origin, r.URL.RequestURI())
 }

@@ -77,7 +77,7 @@ func TestAddingTLSListenerEnablesRedirects(t *testing.T) {
 			},
 			KeyAuthorizations: map[string]string{"tok": "tok.thumb"},
 		}
-		p := startProxyWith(t, Config{Node: "n1", NetHTTP: netHTTP}, &turnCounter{}, table)
+		p := startProxyWith(t, Config{Node: "n1"}, &turnCounter{}, table)
 		c := http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 		defer c.CloseIdleConnections()
 		send := func(host, path, want string, header ...string) {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"net"
-	"net/http"
 	"os"
 	"runtime/debug"
 	"syscall"
@@ -13,11 +12,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// clientConn is a client connection, served by one goroutine. It holds no buffers while idle.
+// clientConn is a client connection or one of its HTTP/2 streams, served by one goroutine. It holds no buffers while idle.
 type clientConn struct {
 	proxy           *Proxy
 	ctx             context.Context // done when the drain timeout expires
 	conn            net.Conn
+	stream          *http2Stream    // nil unless conn is a stream
 	sock            syscall.RawConn // the underlying TCP socket
 	raw             syscall.RawConn // same as sock, but nil over TLS
 	fd              uintptr         // valid only within onReadable
@@ -173,6 +173,7 @@ func tcpInfo(s syscall.RawConn) (info unix.TCPInfo, ok bool) {
 // recoverConn keeps a panic in one connection from crashing the node.
 func (c *clientConn) recoverConn() {
 	if r := recover(); r != nil {
+		c.closing = true
 		c.conn.Close()
 		if c.bufs != nil {
 			c.bufs.state.releaseUpstream()
@@ -313,11 +314,11 @@ func (c *clientConn) serveBuffered() bool {
 		}
 
 		bufs.r += end
-		if bufs.req.chunked || bufs.req.length > int64(bufs.w-bufs.r) || bufs.req.wantsUpgrade() {
+		if !bufs.hasWholeBody() || bufs.req.wantsUpgrade() {
 			return true
 		}
 
-		c.serveRequest(bufferedRequest)
+		c.serveRequest()
 		if c.closing {
 			return true
 		}
@@ -364,7 +365,7 @@ func checkPartialHeader(b []byte, seen int, limits *headerLimits) error {
 // callback.
 func (c *clientConn) serveStreaming() {
 	for !c.closing && c.bufs != nil {
-		c.serveRequest(streamingRequest)
+		c.serveRequest()
 		if c.closing || !c.serveBuffered() {
 			break
 		}
@@ -440,8 +441,6 @@ func (c *clientConn) write(b []byte) error {
 	return err
 }
 
-func (r *localResponse) reasonPhrase() string { return http.StatusText(r.status) }
-
 // requestBuffers holds the buffers and parsed headers of a request in progress.
 type requestBuffers struct {
 	in      []byte // input from the client; in[r:w] is unconsumed
@@ -455,7 +454,8 @@ type requestBuffers struct {
 	req     request
 	resp    response
 	state   requestState
-	stream  *http2Stream // nil for HTTP/1.x
+	body    []byte    // the request's body, if it is sent together with the header
+	pump    *bodyPump // nil unless the body is sent after the header
 
 	responseChunks, requestChunks chunkReader
 }
@@ -466,6 +466,9 @@ const (
 	responseBufferSize = 16 << 10
 	maxPooledBuffer    = 32 << 10 // larger buffers are not returned to the pool
 )
+
+// hasWholeBody reports whether the input has all of the parsed request's body.
+func (b *requestBuffers) hasWholeBody() bool { return !b.req.chunked && b.req.length <= int64(b.w-b.r) }
 
 func newRequestBuffers(limits *headerLimits) *requestBuffers {
 	bufs := &requestBuffers{

@@ -1,10 +1,8 @@
 package proxy
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"os"
@@ -17,12 +15,17 @@ import (
 // the start of the next request is unknown.
 func (c *clientConn) rejectMalformed(err error) {
 	c.closing = true
+	c.finalResponse = c.recordMalformed(err).append(nil, nil, thenClose)
+}
+
+// recordMalformed counts a request that could not be parsed, and returns its response.
+func (c *clientConn) recordMalformed(err error) *localResponse {
 	r := responseFor(err)
 	c.proxy.metrics.countLimit(r.limit)
 	c.proxy.unrouted.record(r.status, 0)
 	c.proxy.unrouted.outcomes.add(requestOutcome{failed: r.status >= 500 && !r.blamesClient()})
 	c.proxy.recordRefusal(r, c.describeMalformed())
-	c.finalResponse = r.append(nil, nil, thenClose)
+	return r
 }
 
 // lingerClose writes a connection's last response and waits briefly for the client to read it.
@@ -141,10 +144,6 @@ const (
 	discardIdle  = 2 * time.Second
 )
 
-// streamResetDelay is the time between an HTTP/2 response to an unfinished upload and the reset of
-// its stream.
-const streamResetDelay = 200 * time.Millisecond
-
 // bodyTooLarge returns the response to a body that exceeds a service's limit.
 func bodyTooLarge(limit int64) *localResponse {
 	size := fmt.Sprintf("%d bytes", limit)
@@ -182,40 +181,4 @@ func (c *clientConn) discardBody(buf []byte) (closed bool) {
 	}
 
 	return false
-}
-
-// leavesUploadUnread reports whether net/http will reset the request's HTTP/2 stream. It leaves out gRPC, whose
-// servers often end a call before their clients do.
-func (e *httpExchange) leavesUploadUnread() bool {
-	if e.in.ProtoMajor == 1 || e.in.ContentLength == 0 || isGRPCRequest(e.in) {
-		return false
-	}
-	if e.body != nil {
-		return !e.body.complete.Load()
-	}
-	return !e.bodyRead
-}
-
-// discardSmallUpload reads the body of a refused HTTP/2 request, such as a form, so that its stream needs no reset.
-func (e *httpExchange) discardSmallUpload() {
-	const maxSize = 64 << 10
-	if !e.leavesUploadUnread() || e.in.ContentLength < 0 || e.in.ContentLength > maxSize {
-		return
-	}
-
-	http.NewResponseController(&e.out).SetReadDeadline(time.Now().Add(streamResetDelay)) // fails as the read will
-	_, err := io.Copy(io.Discard, e.in.Body)
-	e.bodyRead = err == nil
-}
-
-// delayStreamReset sends the response ahead of the reset that ends an unread upload. RFC 9113, 8.1
-// allows both at once, but curl 7.88 then drops the response.
-func (e *httpExchange) delayStreamReset(stream context.Context) {
-	if e.out.FlushError() != nil {
-		return
-	}
-	select {
-	case <-time.After(streamResetDelay):
-	case <-stream.Done():
-	}
 }

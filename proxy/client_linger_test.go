@@ -112,12 +112,11 @@ func TestOversizedHTTP2UploadGetsItsResponseBeforeTheReset(t *testing.T) {
 
 func TestSmallRefusedHTTP2UploadNeedsNoReset(t *testing.T) {
 	for size, wantReset := range map[int]bool{64 << 10: false, 64<<10 + 1: true} {
-		e := &httpExchange{in: httptest.NewRequest("POST", "/", bytes.NewReader(make([]byte, size)))}
-		e.in.ProtoMajor = 2
-		e.out.ResponseWriter = httptest.NewRecorder()
+		s := &http2Stream{in: httptest.NewRequest("POST", "/", bytes.NewReader(make([]byte, size)))}
+		s.out = streamRecorder{httptest.NewRecorder()}
 
-		e.discardSmallUpload()
-		if got := e.leavesUploadUnread(); got != wantReset {
+		s.discardSmallUpload()
+		if got := s.leavesUploadUnread(); got != wantReset {
 			t.Errorf("upload of %d bytes: reset = %v, want %v", size, got, wantReset)
 		}
 	}

@@ -272,8 +272,6 @@ type connRegistry struct {
 	wakeup    chan struct{} // signals that a client arrived while idle; capacity 1
 	shards    [16]registryShard
 	next      atomic.Uint32
-	// headerWaits has a *headerWait for each request of the net/http path, which has no clientConn.
-	headerWaits sync.Map
 }
 
 type registryShard struct {
@@ -388,10 +386,6 @@ func (r *connRegistry) checkClients(now int64, lateAfter time.Duration) {
 		c.checkTimeouts(now)
 		c.headerWait.countIfLate(cutoff)
 	})
-
-	for w := range r.headerWaits.Range {
-		w.(*headerWait).countIfLate(cutoff)
-	}
 }
 
 // expireIdle closes the upstream connections that became idle before cutoff, in registry

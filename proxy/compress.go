@@ -17,17 +17,10 @@ import (
 // minCompressedLength is the size below which a body fits in one packet anyway.
 const minCompressedLength = 1024
 
-// headerEditor changes a parsed header or an http.Header.
-type headerEditor interface {
-	headerLookup
-	Add(name, value string)
-	Del(name string)
-}
-
 // negotiateCompression adjusts a final response's header for a service with Compress. It returns
 // the encoder for the body, which the caller must release, or nil if the body stays as it is. length
 // is -1 if it is unknown. canStream is false for HTTP/1.0, which has no chunks.
-func (rs *requestState) negotiateCompression(req headerLookup, resp headerEditor, code int, length int64, canStream bool) *encoder {
+func (rs *requestState) negotiateCompression(req *header, resp *header, code int, length int64, canStream bool) *encoder {
 	if rs.inside { // between containers it would only cost CPU time
 		return nil
 	}
@@ -72,7 +65,7 @@ func (rs *requestState) negotiateCompression(req headerLookup, resp headerEditor
 }
 
 // isCompressible reports whether a body may be compressed or, for a 206, the whole that it is part of.
-func (s *service) isCompressible(resp headerLookup, code int, length int64) bool {
+func (s *service) isCompressible(resp *header, code int, length int64) bool {
 	if code < http.StatusOK || code == http.StatusNoContent || code == http.StatusResetContent {
 		return false
 	}
@@ -99,7 +92,7 @@ func (s *service) isCompressible(resp headerLookup, code int, length int64) bool
 }
 
 // effectiveHeader returns a response field as the client will get it.
-func (s *service) effectiveHeader(resp headerLookup, name string) string {
+func (s *service) effectiveHeader(resp *header, name string) string {
 	for _, h := range s.Headers {
 		if strings.EqualFold(h.Name, name) {
 			return h.Value
@@ -171,14 +164,14 @@ func parseWeight(parameter string) float64 {
 	return 0
 }
 
-func addVary(resp headerEditor) {
+func addVary(resp *header) {
 	if vary := unsafeBytes(resp.get("Vary")); !hasToken(vary, "accept-encoding") && !hasToken(vary, "*") {
 		resp.Add("Vary", "Accept-Encoding")
 	}
 }
 
 // weakenETag marks an ETag as weak, because a strong one promises identical bytes.
-func weakenETag(resp headerEditor) {
+func weakenETag(resp *header) {
 	if tag := resp.get("Etag"); strings.HasPrefix(tag, `"`) {
 		resp.Del("Etag")
 		resp.Add("ETag", "W/"+tag)

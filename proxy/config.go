@@ -91,15 +91,12 @@ type Config struct {
 	// replaced for all other peers, but see TrustsCall.
 	TrustedProxies []netip.Prefix
 	// ProxyProtocolFrom lists the peers that may announce a client's address in a PROXY protocol
-	// header. With NetHTTP, it does not apply to the public HTTP port.
+	// header.
 	ProxyProtocolFrom []netip.Prefix
 	// AccessLog logs one in this many requests. 0 disables the log, and 1 logs every request.
 	AccessLog int
 	// Redirects selects when to redirect HTTP to HTTPS. The default is RedirectAuto.
 	Redirects RedirectMode
-	// NetHTTP serves every connection with net/http. That path is the reference that the proxy's
-	// native HTTP/1.1 path is tested against. Rows that use HTTP/2 always take it.
-	NetHTTP bool
 	// Nodes reaches containers through their own nodes. It may be nil.
 	Nodes Nodes
 	// ClientAddresses serves Service.ClientAddress. If it is nil, this node lacks the rights.
@@ -127,9 +124,6 @@ const (
 	maxTargetBytes      = 16 << 10 // size of a request target
 	maxResponseFields   = 1024
 	upstreamIdleTimeout = 30 * time.Second
-	// continueTimeout is how long the net/http path waits for a row's 100 Continue before it sends
-	// the body anyway, as in http.DefaultTransport. The native path leaves that to the client.
-	continueTimeout = time.Second
 )
 
 // headerLimits limits a header's size, its number of fields, and the request target's size.

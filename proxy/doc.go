@@ -8,21 +8,19 @@
 // request is only resent to the same row on a new connection, after the row closed an idle one
 // without responding.
 //
-// There are two request paths, which share requestState. The native path (clientConn) forwards to
-// rows that use HTTP/1.1, whatever the client uses. The net/http path (httpExchange) forwards to
-// rows that use HTTP/2.
+// Every request passes through one core, clientConn.serveRequest. A frontEnd writes its response in the client's
+// protocol, and an upstreamConn is the back end of one attempt, in the row's protocol.
 //
 // A request passes through these files:
 //
-//  1. listener.go accepts a connection, and client_conn.go serves it with one goroutine. HTTP/2 goes
-//     through net/http (http2*.go) and then follows the same steps.
+//  1. listener.go accepts a connection, and client_conn.go serves it with one goroutine. For HTTP/2, net/http
+//     handles the frames, and http2_*.go turn each stream into a connection with one request.
 //  2. http1_*.go parse the request, and reject what two servers might read differently.
 //  3. route.go selects the service in the table (table*.go), and access.go checks its rules.
 //  4. The package turns hands out a turn, which selects the row.
 //  5. row_choice.go claims a slot on it, or on another row for the reasons in the other row_*.go.
 //     If there is none, the request waits (row_wait.go).
-//  6. forward*.go send the request on a connection of upstream_conn.go, and copy the response.
-//     nethttp_*.go do that on the net/http path.
+//  6. forward*.go send the request on a connection of upstream_*.go, and copy the response.
 //  7. After a failure, retry.go decides whether to try another row, and error_*.go what the client gets.
 //     During an update, asset.go looks for a missing static file on the other build.
 //  8. stats*.go and access_log.go record the request.

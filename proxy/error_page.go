@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"bytes"
 	"net/http"
 	"strings"
 )
@@ -63,19 +62,11 @@ func (r *localResponse) errorPage() []byte {
 
 // acceptsHTML reports whether the request is a browser's page load. Only those list text/html in
 // Accept.
-func acceptsHTML(method string, accept []byte) bool {
-	return (method == http.MethodGet || method == http.MethodHead) && bytes.Contains(accept, []byte("text/html"))
+func acceptsHTML(method, accept string) bool {
+	return (method == http.MethodGet || method == http.MethodHead) && strings.Contains(accept, "text/html")
 }
 
-// acceptsHTML calls the function of the same name for a parsed request.
-func (r *request) acceptsHTML() bool {
-	for i := range r.fields {
-		if f := &r.fields[i]; equalFold(f.name, "accept") {
-			return acceptsHTML(r.method, f.value)
-		}
-	}
-	return false
-}
+func (r *request) acceptsHTML() bool { return acceptsHTML(r.method, r.get("Accept")) }
 
 // content returns the response body and the header fields that describe it.
 func (r *localResponse) content(browser bool) (fields string, body []byte) {

@@ -29,7 +29,7 @@ func TestBrowsersGetHTMLErrorPage(t *testing.T) {
 			if c.code == http.StatusNotFound {
 				table.Services = nil
 			}
-			p := startProxyWith(t, Config{Node: "n1", Hold: time.Millisecond, NetHTTP: !native}, &turnCounter{}, table)
+			p := startProxyWith(t, Config{Node: "n1", Hold: time.Millisecond}, &turnCounter{}, table)
 			r, err := http.NewRequest(c.method, p.url+c.path, nil)
 			if err != nil {
 				t.Fatal(err)
@@ -77,7 +77,7 @@ func testBrowserGetsWaitingPageAfterCrash(t *testing.T, via requestPath) {
 		table := actsTable(1, only)
 		table.Services[0].HealthPath = defaultHealthPath
 		table.Services[0].HealthTimeout = testTimeout
-		p := startProxyWith(t, Config{Node: "n1", Hold: time.Millisecond, NetHTTP: via.netHTTP}, &turnCounter{}, table)
+		p := startProxyWith(t, Config{Node: "n1", Hold: time.Millisecond}, &turnCounter{}, table)
 		r, err := http.NewRequestWithContext(t.Context(), "GET", p.url+"/", nil)
 		if err != nil {
 			t.Fatal(err)

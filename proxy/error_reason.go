@@ -91,9 +91,7 @@ func closedWithoutResponse(err error) *localResponse {
 }
 
 // isClosedAsUnready reports whether the proxy itself has ended an attempt; see closeUnready.
-func isClosedAsUnready(err error) bool {
-	return errors.Is(err, errUnready) || errors.Is(err, net.ErrClosed)
-}
+func isClosedAsUnready(err error) bool { return errors.Is(err, net.ErrClosed) }
 
 // noteShutdown corrects the reason of a request that a shutdown has ended, which looks like a timeout.
 func (rs *requestState) noteShutdown(ctx context.Context) {

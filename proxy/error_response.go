@@ -6,7 +6,6 @@ import (
 	"errors"
 	"net"
 	"net/http"
-	"strings"
 )
 
 // localResponse is a response that the proxy generates itself. It is usually an error, but can also
@@ -100,10 +99,10 @@ var (
 		status: errBodyTimeout.status, message: errBodyTimeout.message, limit: limitBodyTime,
 		reason: "the client's upload was too slow (--min-body-rate)",
 	}
-	errHTTP2Required = &localResponse{
+	errHTTP2Upgrade = &localResponse{
 		status:  http.StatusHTTPVersionNotSupported,
-		message: "this service requires HTTP/2, as for gRPC; connect over HTTPS or use HTTP/2 with prior knowledge",
-		reason:  "the client uses HTTP/1, but the service has protocol: http2",
+		message: "this service uses HTTP/2, which cannot upgrade a connection",
+		reason:  "the client asked for an upgrade such as WebSocket, but the service has protocol: http2",
 	}
 )
 
@@ -122,30 +121,14 @@ var errClientGone = errors.New("the client disconnected")
 // 502 would wrongly blame the container.
 var errClientClosedRequest = &localResponse{status: 499, message: errClientGone.Error()}
 
-// requestBodyError returns the response for a request body that net/http failed to read.
-func requestBodyError(err error) error {
-	var tooLarge *http.MaxBytesError
-	var r *localResponse
-	switch {
-	case errors.As(err, &tooLarge):
-		return bodyTooLarge(tooLarge.Limit)
-	case errors.As(err, &r):
-		return r
-	}
-	return errChunk
-}
-
 // responseFor is the only place that maps errors to responses. It never exposes internal error
 // details to clients.
 func responseFor(err error) *localResponse {
 	var r *localResponse
-	var tooLarge *http.MaxBytesError
 	var timeout net.Error
 	switch {
 	case errors.As(err, &r):
 		return r
-	case errors.As(err, &tooLarge):
-		return bodyTooLarge(tooLarge.Limit)
 	case errors.Is(err, errClientGone):
 		return errClientClosedRequest
 	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &timeout) && timeout.Timeout():
@@ -182,40 +165,3 @@ func (r *localResponse) contentType() string {
 
 // retryAfter reports whether the client should retry after a second.
 func (r *localResponse) retryAfter() bool { return r.status == http.StatusServiceUnavailable }
-
-// writeError writes the response for err on the net/http path.
-func (e *httpExchange) writeError(w http.ResponseWriter, err error) {
-	if cause := context.Cause(e.in.Context()); errors.Is(cause, errUploadMemory) {
-		err = cause
-	}
-
-	r := responseFor(err)
-	e.proxy.metrics.countLimit(r.limit)
-	e.state.noteLocalResponse(r)
-	e.state.noteShutdown(e.in.Context())
-
-	if isGRPCRequest(e.in) {
-		e.out.writeGRPCError(r)
-		return
-	}
-
-	h := w.Header()
-	fields, body := r.forService(e.state.service).content(acceptsHTML(e.in.Method, []byte(e.in.Header.Get("Accept"))))
-	for line := range strings.Lines(fields) {
-		name, value, _ := strings.Cut(strings.TrimSpace(line), ": ")
-		h.Add(name, value)
-	}
-
-	if r.location != "" {
-		h.Set("Location", r.location)
-	}
-	if e.hasUnreadBody() {
-		h.Set("Connection", "close")
-	}
-	if r.retryAfter() {
-		h.Set("Retry-After", "1")
-	}
-
-	w.WriteHeader(r.status)
-	w.Write(body) // fails only if the client is gone
-}

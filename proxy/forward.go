@@ -2,25 +2,36 @@ package proxy
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
-	"net/http"
 	"os"
 	"time"
 )
 
-// requestKind distinguishes the requests that need more from the connection than what is buffered.
-type requestKind uint8
+// frontEnd writes responses in the client's protocol.
+type frontEnd interface {
+	// writeInterim writes the parsed 1xx response.
+	writeInterim() error
+	// writeResponse writes the parsed final response with its body from rc, compressed by e unless that is nil.
+	writeResponse(rc *upstreamConn, e *encoder) error
+	// cutResponse lets the client see that writeResponse has failed with err.
+	cutResponse(err error)
+	// writeLocal writes a response of the proxy itself.
+	writeLocal(r *localResponse)
+}
 
-const (
-	bufferedRequest  requestKind = iota
-	streamingRequest             // its body is not completely buffered, or it asks for an upgrade
-)
+func (c *clientConn) frontEnd() frontEnd {
+	if c.stream != nil {
+		return c.stream
+	}
+	return http1Client{c}
+}
 
-// serveRequest serves the parsed request.
-func (c *clientConn) serveRequest(kind requestKind) {
+// serveRequest serves the parsed request. Every request passes through it, whatever the protocols of its
+// client and its row.
+func (c *clientConn) serveRequest() {
 	bufs := c.bufs
-	state := &bufs.state
 	c.recheckAt.Store(0)
 	c.silentSince.Store(0)
 	c.phase = phaseForwarding
@@ -29,40 +40,38 @@ func (c *clientConn) serveRequest(kind requestKind) {
 		c.clearTimeout()
 	}
 
-	err := state.begin(c.proxy, c.listenerService, bufs.req.method, unsafeString(bufs.req.host), bufs.req.path, time.Now(), c.intercept())
-	state.client = c
-	if err == nil {
-		err = c.admit()
+	if !bufs.hasWholeBody() {
+		bufs.pump = newBodyPump(c)
+	} else if n := int(bufs.req.length); n > 0 {
+		bufs.body = bufs.in[bufs.r : bufs.r+n]
+		bufs.r += n
 	}
+
+	code, err := c.admitAndForward()
 	if err != nil {
-		if kind == bufferedRequest && bufs.req.length > 0 {
-			bufs.r += int(bufs.req.length)
-		}
-		c.writeError(err, kind == streamingRequest || !bufs.req.keepAlive())
-		c.finishRequest(responseFor(err).status)
-		return
-	}
-
-	bufs.req.stripLen = encodedPrefixLen(bufs.req.target, state.stripLen)
-	bufs.req.singleUse = state.needsOwnConn()
-	bufs.out = bufs.req.append(bufs.out[:0], &c.peer)
-
-	var pump *bodyPump
-	if kind == bufferedRequest {
-		if n := int(bufs.req.length); n > 0 {
-			bufs.out = append(bufs.out, bufs.in[bufs.r:bufs.r+n]...)
-			bufs.r += n
-		}
-	} else if !bufs.req.wantsUpgrade() {
-		pump = newBodyPump(c)
-	}
-
-	code, err := c.forwardWithRetries(pump)
-	if err != nil {
-		c.writeError(err, pump != nil || !bufs.req.keepAlive())
-		code = responseFor(err).status
+		code = c.writeError(err)
 	}
 	c.finishRequest(code)
+}
+
+// admitAndForward returns the status code that the client got, or the error to respond with.
+func (c *clientConn) admitAndForward() (code int, err error) {
+	bufs, r := c.bufs, &c.bufs.req
+	state := &bufs.state
+	err = state.begin(c.proxy, c.listenerService, r.method, unsafeString(r.host), r.path, time.Now(), c.intercept())
+	state.client = c
+	if err != nil {
+		return 0, err
+	}
+	if err := c.admit(); err != nil {
+		return 0, err
+	}
+
+	r.stripLen = encodedPrefixLen(r.target, state.stripLen)
+	if bufs.pump != nil {
+		bufs.pump.begin(state)
+	}
+	return c.forwardWithRetries()
 }
 
 // finishRequest releases and records a request that completed with the given status code.
@@ -71,6 +80,8 @@ func (c *clientConn) finishRequest(code int) {
 	bufs.state.releaseUpstream()
 	c.silentSince.Store(0)
 	c.proxy.recordRequest(&bufs.state, code, bufs.req.method, unsafeString(bufs.req.target), c.peer.ip, unsafeString(bufs.req.id))
+
+	bufs.body, bufs.pump = nil, nil
 	if len(bufs.out) > maxPooledBuffer {
 		bufs.out = make([]byte, 0, initialBufferSize)
 	}
@@ -78,7 +89,7 @@ func (c *clientConn) finishRequest(code int) {
 
 // admit checks a request against its service's rules and limits.
 func (c *clientConn) admit() error {
-	if err := c.bufs.state.admit(c.ctx, &c.peer, &c.bufs.req, unsafeString(c.bufs.req.target)); err != nil {
+	if err := c.bufs.state.admit(c.ctx, &c.peer, &c.bufs.req.header, unsafeString(c.bufs.req.target)); err != nil {
 		return err
 	}
 	if maxBody := c.bufs.state.service.MaxBody; maxBody > 0 && c.bufs.req.length > maxBody {
@@ -87,62 +98,49 @@ func (c *clientConn) admit() error {
 	return checkMaxForwards(c.bufs.req.method, c.bufs.req.maxForwards)
 }
 
-// writeError writes the response for err. closeAfter means that the connection must be closed.
-func (c *clientConn) writeError(err error, closeAfter bool) {
-	c.bufs.state.noteLocalResponse(responseFor(err))
-	c.bufs.state.noteShutdown(c.ctx)
+// writeError writes the response for err, and returns its status code.
+func (c *clientConn) writeError(err error) (code int) {
+	if refusal, ok := context.Cause(c.ctx).(*localResponse); ok { // the front end has ended the request
+		err = refusal
+	}
+
+	state, r := &c.bufs.state, responseFor(err)
+	state.noteLocalResponse(r)
+	state.noteShutdown(c.ctx)
 	if errors.Is(err, errClientGone) {
 		c.closing = true
-		return
+		return r.status
 	}
 
-	r := responseFor(err).forService(c.bufs.state.service)
 	c.proxy.metrics.countLimit(r.limit)
-	closeAfter = closeAfter || c.draining() || c.timedOut()
-	if closeAfter {
-		c.closing = true
-		c.finalResponse = r.append(nil, &c.bufs.req, thenClose)
-		// Do not wait for the rest of a body that is malformed or too slow.
-		c.bodyLeft = !c.bufs.req.hasNoBody() && r.status != http.StatusBadRequest && r.status != http.StatusRequestTimeout
-		return
-	}
-
-	c.setTimeout(c.clientLimits().BodyTimeout)
-	if c.write(r.append(c.bufs.respOut[:0], &c.bufs.req, thenKeepOpen)) != nil {
-		c.closing = true
-	}
+	c.frontEnd().writeLocal(r.forService(state.service))
+	return r.status
 }
 
 // forwardWithRetries sends the request to the row whose turn it is, and retries on other rows when
-// that is safe. It returns the status code that the client got, or the error to respond with.
-func (c *clientConn) forwardWithRetries(pump *bodyPump) (code int, err error) {
+// that is safe. Its results are those of admitAndForward.
+func (c *clientConn) forwardWithRetries() (code int, err error) {
 	state := &c.bufs.state
 	for {
 		if err := state.claimUpstream(c.ctx); err != nil {
 			return 0, err
 		}
-
-		u := state.upstream
-		if u.HTTP2 {
-			return 0, errHTTP2Required
+		if state.upstream.HTTP2 && c.bufs.req.wantsUpgrade() {
+			return 0, errHTTP2Upgrade
 		}
 
-		result := c.attempt(u, pump)
-		if result.err == nil && !result.retry {
-			return result.code, nil
-		}
+		result := c.attempt(state.upstream)
 		if result.responded {
-			c.closing = true // the client has a partial response, so no other can follow
 			return result.code, nil
 		}
 
-		u = state.upstream // another build may have taken over; see retryMissingAsset
+		u := state.upstream // another build may have taken over; see retryMissingAsset
 		if result.retry {
 			state.prepareRetry(u, errUnreachable)
 			continue
 		}
 
-		if err := state.handleFailure(u, result.err, result.sent, !pump.started()); err != nil {
+		if err := state.handleFailure(u, result.err, result.sent, c.bufs.pump.isReplayable()); err != nil {
 			return 0, err
 		}
 	}
@@ -151,33 +149,33 @@ func (c *clientConn) forwardWithRetries(pump *bodyPump) (code int, err error) {
 // attemptResult is the result of one attempt to forward a request.
 type attemptResult struct {
 	code      int   // status code of the response
-	err       error // set if the response was not completed
+	err       error // set if the client has got no response
 	sent      sendState
 	responded bool // part of the response has been written to the client
 	retry     bool // the row has crashed, and another one may be tried
 }
 
-// attempt sends the request to one row and its response to the client. A request that cannot be
-// retried only reuses a connection that has been idle for at most safeIdleMillis.
-func (c *clientConn) attempt(u *upstream, pump *bodyPump) attemptResult {
+// attempt sends the request to one row and its response to the client.
+func (c *clientConn) attempt(u *upstream) attemptResult {
 	sent := sentNothing // across all connections of this attempt
-	recentOnly := !isIdempotent(c.bufs.req.method) || c.bufs.state.delivered
-	for rc := u.idle.get(c.proxy.clients.now.Load(), recentOnly); ; rc = nil {
+	for rc := c.prepareAttempt(u); ; rc = nil {
 		if rc == nil {
 			var err error
-			if rc, err = c.proxy.dial(c.ctx, u.Addr); err != nil {
+			if rc, err = c.proxy.openUpstream(c.ctx, u); err != nil {
 				if c.ctx.Err() != nil { // the node is shutting down, which is not the row's fault
 					err = errClientGone
 				}
 				return attemptResult{err: err, sent: sent}
 			}
-			rc.row = u
 		}
 
 		reused := !rc.fresh
+		rc.singleUse = rc.singleUse || c.bufs.req.singleUse
 		c.attachUpstream(rc)
-		c.headerWait.begin(u, c.bufs.state.lateWatcher(u))
-		result, noResponse := c.forward(u, rc, pump)
+		if state := &c.bufs.state; !u.HTTP2 || !state.isGRPC() || !state.mayStaySilent() {
+			c.headerWait.begin(u, state.lateWatcher(u)) // an idle gRPC stream would keep its row busy for ever
+		}
+		result, noResponse := c.forward(rc)
 		c.headerWait.end()
 
 		if !isNetworkUnreachable(result.err) {
@@ -187,8 +185,7 @@ func (c *clientConn) attempt(u *upstream, pump *bodyPump) attemptResult {
 
 		// The row may have just closed the idle connection. That says nothing about its health, so
 		// try a new connection.
-		if reused && noResponse && !pump.started() && mayResendOnNewConn(c.bufs.req.method, result.err) {
-			c.discardConn(rc)
+		if reused && noResponse && c.bufs.pump.isReplayable() && mayResendOnNewConn(c.bufs.req.method, result.err) {
 			if !errors.Is(result.err, errStaleConn) { // the row may have received the request
 				c.proxy.metrics.retries.Add(1)
 			}
@@ -199,14 +196,21 @@ func (c *clientConn) attempt(u *upstream, pump *bodyPump) attemptResult {
 	}
 }
 
-// releaseConn returns an upstream connection to the idle pool, or closes it.
-func (c *clientConn) releaseConn(rc *upstreamConn, keep bool) {
-	if !c.attachUpstream(nil) || !keep || rc.singleUse || c.bufs.req.singleUse {
-		rc.Close()
-		return
-	}
-	rc.markIdle(c.proxy.clients.now.Load(), c.bufs.resp.keepAliveSeconds)
-	if !c.bufs.state.upstream.idle.put(rc) {
+// prepareAttempt writes the request for u to bufs.out, and returns an idle connection for it, or nil. A request
+// that cannot be retried only reuses a connection that has been idle for at most safeIdleMillis.
+func (c *clientConn) prepareAttempt(u *upstream) *upstreamConn {
+	bufs := c.bufs
+	bufs.req.singleUse = bufs.state.needsOwnConn()
+	bufs.out = append(bufs.req.append(bufs.out[:0], &c.peer), bufs.body...)
+
+	recentOnly := !isIdempotent(bufs.req.method) || bufs.state.delivered
+	return u.idle.get(c.proxy.clients.now.Load(), recentOnly)
+}
+
+// keepOrClose returns the connection of a complete response to the idle pool, or closes it.
+func (c *clientConn) keepOrClose(rc *upstreamConn, resp *response) {
+	rc.markIdle(c.proxy.clients.now.Load(), resp.keepAliveSeconds)
+	if rc.singleUse || !resp.reusable() || !rc.row.idle.put(rc) {
 		rc.Close()
 	}
 }
@@ -219,8 +223,8 @@ func (c *clientConn) discardConn(rc *upstreamConn) {
 
 // forward sends the request and handles the response on rc. noResponse means that the row sent
 // nothing for this request.
-func (c *clientConn) forward(u *upstream, rc *upstreamConn, pump *bodyPump) (result attemptResult, noResponse bool) {
-	bufs := c.bufs
+func (c *clientConn) forward(rc *upstreamConn) (result attemptResult, noResponse bool) {
+	bufs, pump := c.bufs, c.bufs.pump
 	bufs.respR, bufs.respW = 0, 0
 
 	var n int
@@ -246,22 +250,14 @@ func (c *clientConn) forward(u *upstream, rc *upstreamConn, pump *bodyPump) (res
 			err = errAckTimeout
 		}
 
-		result := attemptResult{err: c.upstreamError(err), sent: sentMaybe}
-		if errors.Is(err, errStaleConn) || (rc.wrote == 0 && u.Direct) {
+		result := c.abortAttempt(rc, c.upstreamError(err))
+		if errors.Is(err, errStaleConn) || (rc.wrote == 0 && (rc.row.Direct || rc.row.HTTP2)) {
 			result.sent = sentNothing
 		}
-		if e := pump.stop(rc); e != nil {
-			result.err = e
-		}
-		if !errors.Is(err, errStaleConn) || rc.fresh {
-			c.discardConn(rc)
-		}
-
 		return result, true
 	}
 
-	result = c.handleResponse(u, rc, pump)
-	return result, false
+	return c.handleResponse(rc), false
 }
 
 // awaitHeader is called when the row has the whole request, or is about to.

@@ -3,9 +3,6 @@ package proxy
 import (
 	"errors"
 	"io"
-	"os"
-	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -13,37 +10,46 @@ import (
 // has read the whole body, and both directions may stream. A nil bodyPump means that any body was
 // sent together with the header.
 type bodyPump struct {
-	c        *clientConn
-	rc       *upstreamConn
-	total    int64
-	maxBody  int64
-	done     chan struct{} // nil until it is started
-	err      error         // set before done is closed
-	stopping atomic.Bool
-	consumed atomic.Bool // the whole body has been read
-	clock    uploadClock
-
-	mu        sync.Mutex
-	responded bool // the row has started to respond, so the response's timeouts apply
+	requestBody
+	rc         *upstreamConn
+	rowTimeout time.Duration // the row's time to accept more of the body
+	chunk      []byte        // buffer for the framing
+	done       chan struct{} // nil until it is started
+	err        error         // set before done is closed
 }
-
-var errStopped = errors.New("the rest of the request body is no longer needed")
 
 const copySize = 32 << 10 // size of a body copy buffer
 
 func newBodyPump(c *clientConn) *bodyPump {
-	p := &bodyPump{c: c, maxBody: c.bufs.state.service.MaxBody}
-	c.bufs.state.upload = &p.clock
-	return p
+	c.bufs.requestChunks.reset()
+	return &bodyPump{requestBody: requestBody{c: c, length: c.bufs.req.length, limits: c.clientLimits()}}
 }
 
-// started reports whether part of the body may have been consumed.
-func (p *bodyPump) started() bool { return p != nil && p.done != nil }
+// begin is called when the request has been admitted.
+func (p *bodyPump) begin(state *requestState) {
+	p.maxBody = state.service.MaxBody
+	state.upload = &p.clock
+}
+
+// isReplayable reports whether another attempt could send the whole body.
+func (p *bodyPump) isReplayable() bool { return p == nil || p.done == nil }
 
 // fullyRead reports whether the whole body has been read.
 func (p *bodyPump) fullyRead() bool { return p == nil || p.consumed.Load() }
 
+// sentAll reports whether the row has accepted the whole body. The pump must have been stopped.
+func (p *bodyPump) sentAll() bool { return p == nil || (p.err == nil && !p.stopping.Load()) }
+
 func (p *bodyPump) start(rc *upstreamConn) {
+	c := p.c
+	p.rowTimeout = c.proxy.cfg.BodyTimeout
+	if rc.stream != nil && isGRPCType(c.bufs.req.get("Content-Type")) { // a stream of messages is no upload
+		p.maxBody, p.rowTimeout = 0, c.proxy.cfg.ResponseIdleTimeout
+		if !c.peer.inside {
+			p.limits = &c.proxy.grpcCfg
+		}
+	}
+
 	p.rc = rc
 	p.done = make(chan struct{})
 	p.awaitClient()
@@ -56,7 +62,7 @@ func (p *bodyPump) awaitClient() {
 	defer p.mu.Unlock()
 	if !p.responded {
 		p.c.silentSince.Store(0)
-		p.c.setTimeout(p.c.clientLimits().BodyTimeout)
+		p.c.setTimeout(p.limits.BodyTimeout)
 	}
 }
 
@@ -66,15 +72,9 @@ func (p *bodyPump) awaitRow() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.responded {
-		p.c.setTimeout(max(p.c.proxy.cfg.BodyTimeout, p.c.bufs.state.service.Timeout))
+		p.c.setTimeout(max(p.rowTimeout, p.c.bufs.state.service.Timeout))
 		p.c.startProbing()
 	}
-}
-
-func (p *bodyPump) hasResponse() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.responded
 }
 
 // markResponded stops the pump from changing the connection's timeout.
@@ -90,7 +90,7 @@ func (p *bodyPump) markResponded() {
 // stop stops the pump, closing the upstream connection if the row does not accept the rest of the
 // body. It returns an error only if the client's body was at fault.
 func (p *bodyPump) stop(rc *upstreamConn) error {
-	if !p.started() {
+	if p == nil || p.rc != rc {
 		return nil
 	}
 	if !p.finishes() {
@@ -139,24 +139,12 @@ func (p *bodyPump) finishes() bool {
 // finalWriteGrace is how long a row that has responded may take to accept the end of the body.
 const finalWriteGrace = 10 * time.Millisecond
 
-// aborted reports whether stop closed the upstream connection.
-func (p *bodyPump) aborted() bool { return p != nil && p.stopping.Load() }
-
 func (p *bodyPump) run() {
 	defer close(p.done)
 	defer p.c.recoverRequest(p.rc)
 
-	switch bufs := p.c.bufs; {
-	case !bufs.req.chunked:
-		p.err = p.sendFixedLength(bufs.req.length)
-	case bufs.stream != nil:
-		p.err = p.sendStream(bufs.stream)
-	default:
-		p.err = p.sendChunked()
-	}
-
+	p.err = p.sendBody()
 	if p.err == nil {
-		p.clock.endBody()
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if !p.responded { // now wait for the response
@@ -173,325 +161,76 @@ func (p *bodyPump) run() {
 	}
 }
 
-// sendFixedLength sends a body of known length.
-func (p *bodyPump) sendFixedLength(left int64) error {
-	c, bufs := p.c, p.c.bufs
-	if n := int(min(left, int64(bufs.w-bufs.r))); n > 0 {
-		data := bufs.in[bufs.r : bufs.r+n]
-		bufs.r += n
-		left -= int64(n)
-		if err := p.send(data, bodyEndOf(left)); err != nil {
-			return err
-		}
-	}
-
-	if c.raw != nil && left >= spliceThreshold {
-		if s := c.proxy.pipes.get(); s != nil {
-			defer c.proxy.pipes.put(s)
-			return p.splice(s, left)
-		}
-	}
-
+// sendBody sends what is left of the client's body.
+func (p *bodyPump) sendBody() error {
 	buf := p.c.proxy.copyBufs.Get().(*[copySize]byte)
 	defer p.c.proxy.copyBufs.Put(buf)
 
-	for left > 0 {
-		n, err := p.read(buf[:min(left, int64(len(buf)))])
-		if err != nil {
+	for !p.consumed.Load() {
+		if pipe := p.pipeForRest(); pipe != nil {
+			defer p.c.proxy.pipes.put(pipe)
+			return p.splice(pipe)
+		}
+
+		p.awaitClient()
+		n, err := p.Read(buf[:])
+		if err != nil && err != io.EOF {
 			return err
 		}
-		left -= int64(n)
-		if err := p.send(buf[:n], bodyEndOf(left)); err != nil {
+		if err := p.send(buf[:n], err == io.EOF); err != nil {
 			return err
 		}
 	}
-
-	p.consumed.Store(true)
 	return nil
 }
 
-// splice moves the rest of the body with splice(2).
-func (p *bodyPump) splice(s *splicePipe, left int64) error {
-	for left > 0 {
-		p.clock.beginRead()
-		n, err := s.fillFrom(p.c.raw, left)
-		p.clock.endRead(int64(n))
+// send writes body data upstream, and the end of the body if it is last.
+func (p *bodyPump) send(data []byte, last bool) error {
+	if p.c.bufs.req.chunked && p.rc.stream == nil {
+		p.chunk = appendChunk(p.chunk[:0], data)
+		if last {
+			p.chunk = appendLastChunk(p.chunk, p.trailers)
+		}
+		data = p.chunk
+	}
+
+	p.awaitRow()
+	if len(data) > 0 {
+		if _, err := p.rc.Write(data); err != nil {
+			return err
+		}
+	}
+	if last && p.rc.stream != nil {
+		p.rc.stream.endBody(p.trailers)
+	}
+	return nil
+}
+
+// pipeForRest returns a pipe if the rest of the body can be spliced, and otherwise nil.
+func (p *bodyPump) pipeForRest() *splicePipe {
+	c := p.c
+	if c.raw == nil || p.rc.raw == nil || c.bufs.r < c.bufs.w || p.length-p.total < spliceThreshold {
+		return nil
+	}
+	return c.proxy.pipes.get()
+}
+
+// splice moves the rest of a body of known length with splice(2).
+func (p *bodyPump) splice(pipe *splicePipe) error {
+	for !p.consumed.Load() {
+		p.awaitClient()
+		n, err := p.receive(func() (int, error) { return pipe.fillFrom(p.c.raw, p.length-p.total) })
 		if err != nil {
-			if err = p.readError(err); err != nil {
-				return err
-			}
-			continue
+			return truncatedIfEOF(err)
 		}
-		if n == 0 {
-			return errBodyTruncated
-		}
-
-		left -= int64(n)
-		if left == 0 {
-			p.consumed.Store(true)
-		}
-
-		if err := p.recordProgress(n); err != nil {
+		if err := p.count(n, false); err != nil && err != io.EOF {
 			return err
 		}
 
 		p.awaitRow()
-		if err := s.drainTo(p.rc.raw); err != nil {
+		if err := pipe.drainTo(p.rc.raw); err != nil {
 			return err
 		}
-		p.awaitClient()
-	}
-
-	return nil
-}
-
-// sendChunked decodes a chunked body and re-encodes it for the upstream.
-func (p *bodyPump) sendChunked() error {
-	bufs := p.c.bufs
-	buf := p.c.proxy.copyBufs.Get().(*[copySize]byte)
-	defer p.c.proxy.copyBufs.Put(buf)
-
-	var out []byte
-	bufs.requestChunks.reset()
-	have := 0
-	for {
-		buffered := bufs.r < bufs.w // the data arrived together with the header
-		n, err := p.readBuffered(buf[have:])
-		if err != nil {
-			return err
-		}
-		have += n
-
-		at := 0
-		for at < have {
-			data, n, done, err := bufs.requestChunks.next(buf[at:have])
-			if err != nil {
-				return err
-			}
-
-			p.total += int64(len(data))
-			if p.maxBody > 0 && p.total > p.maxBody {
-				return bodyTooLarge(p.maxBody)
-			}
-
-			if len(data) > 0 {
-				out = appendChunk(out, data)
-			}
-
-			at += n
-			if done {
-				p.unread(buf[at:have], buffered)
-				out = append(out, "0\r\n"...)
-				out = append(out, bufs.requestChunks.trailers...)
-				return p.send(append(out, "\r\n"...), endOfBody)
-			}
-			if n == 0 {
-				break
-			}
-		}
-
-		if len(out) > 0 {
-			if err := p.send(out, moreFollows); err != nil {
-				return err
-			}
-			out = out[:0]
-		}
-
-		have = copy(buf[:], buf[at:have])
-	}
-}
-
-// unread returns bytes of the next request to the client's input buffer. buffered means that they
-// were read from that buffer.
-func (p *bodyPump) unread(b []byte, buffered bool) {
-	bufs := p.c.bufs
-	if buffered {
-		bufs.r -= len(b)
-		return
-	}
-	if len(b) > len(bufs.in)-bufs.w {
-		in := make([]byte, bufs.w+len(b))
-		copy(in, bufs.in[:bufs.w])
-		bufs.in = in
-	}
-	bufs.r = bufs.w
-	bufs.w += copy(bufs.in[bufs.w:], b)
-}
-
-// bodyEnd marks the last data of a request body.
-type bodyEnd bool
-
-const (
-	moreFollows bodyEnd = false
-	endOfBody   bodyEnd = true
-)
-
-// bodyEndOf returns the mark for data after which left bytes of the body remain.
-func bodyEndOf(left int64) bodyEnd {
-	if left == 0 {
-		return endOfBody
-	}
-	return moreFollows
-}
-
-// send writes body data upstream.
-func (p *bodyPump) send(b []byte, end bodyEnd) error {
-	if end == endOfBody {
-		p.consumed.Store(true)
-	}
-	if err := p.recordProgress(len(b)); err != nil {
-		return err
-	}
-
-	p.awaitRow()
-	if _, err := p.rc.Write(b); err != nil {
-		return err
-	}
-
-	p.awaitClient()
-	return nil
-}
-
-// readBuffered reads the data that arrived with the header first, and then from the connection.
-func (p *bodyPump) readBuffered(b []byte) (int, error) {
-	bufs := p.c.bufs
-	if bufs.r == bufs.w {
-		return p.read(b)
-	}
-	n := copy(b, bufs.in[bufs.r:bufs.w])
-	bufs.r += n
-	return n, nil
-}
-
-func (p *bodyPump) read(b []byte) (int, error) {
-	for {
-		p.clock.beginRead()
-		n, err := p.c.conn.Read(b)
-		p.clock.endRead(int64(n))
-		if n > 0 {
-			return n, nil
-		}
-		if err = p.readError(err); err != nil {
-			return 0, err
-		}
-	}
-}
-
-// readError translates a read error on the client connection. nil means that the read should be
-// retried.
-func (p *bodyPump) readError(err error) error {
-	switch {
-	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return errBodyTruncated
-	case !errors.Is(err, os.ErrDeadlineExceeded):
-		return errClientGone
-	case p.c.timedOut():
-		return errBodyTimeout
-	case p.stopping.Load():
-		return errStopped
-	}
-	p.c.clearInterrupt()
-	if p.stopping.Load() { // stop may have been called just before clearInterrupt
-		return errStopped
 	}
 	return nil
-}
-
-// recordProgress enforces the minimum body rate, until the row has started to respond.
-func (p *bodyPump) recordProgress(n int) error {
-	if !p.c.bufs.req.chunked {
-		p.total += int64(n)
-	}
-
-	tooSlow := p.c.clientLimits().isTooSlow(p.total, p.clock.waited())
-	if tooSlow && !p.consumed.Load() && !p.hasResponse() {
-		return errBodyTooSlow
-	}
-	return nil
-}
-
-// uploadClock measures how long a request waits for its client's body, which is not the service's
-// time. A nil clock stands for a request that arrived whole.
-type uploadClock struct {
-	mu          sync.Mutex
-	total       time.Duration
-	silence     time.Duration // the part of total since the last byte
-	bytes       int64
-	readStarted time.Time // zero between reads
-	ended       time.Time // zero until the body is complete
-}
-
-func (c *uploadClock) beginRead() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.readStarted = time.Now()
-}
-
-func (c *uploadClock) endRead(n int64) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.readStarted.IsZero() {
-		wait := time.Since(c.readStarted)
-		c.total += wait
-		c.silence += wait
-		c.readStarted = time.Time{}
-	}
-	if n > 0 {
-		c.bytes += n
-		c.silence = 0
-	}
-}
-
-func (c *uploadClock) endBody() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.ended = time.Now()
-}
-
-// waited includes the current read, because a row may respond before the body has ended.
-func (c *uploadClock) waited() time.Duration {
-	if c == nil {
-		return 0
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.readStarted.IsZero() {
-		return c.total
-	}
-	return c.total + time.Since(c.readStarted)
-}
-
-// bodyEndedAt returns when the client had sent its whole request, and false if it has not.
-func (rs *requestState) bodyEndedAt() (time.Time, bool) {
-	c := rs.upload
-	if c == nil {
-		return rs.start, true
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.ended, !c.ended.IsZero()
-}
-
-const (
-	// minUploadStall is below the time after which servers close the connection of a slow client.
-	minUploadStall = 500 * time.Millisecond
-	// minUploadRate, in bytes per second, is above the rates that servers demand.
-	minUploadRate = 1024
-)
-
-// isUploadStalled reports whether the client has stopped sending its body, or sends almost nothing.
-// A row that closes the connection then is not at fault. A gRPC stream may be idle at any time.
-func (rs *requestState) isUploadStalled() bool {
-	if _, complete := rs.bodyEndedAt(); complete || rs.isGRPC() {
-		return false
-	}
-	c := rs.upload
-	waited := c.waited()
-	if waited < max(minUploadStall, time.Since(rs.start)/2) {
-		return false
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	currentRead := waited - c.total
-	return c.silence+currentRead >= minUploadStall || float64(c.bytes) < minUploadRate*waited.Seconds()
 }

@@ -149,7 +149,7 @@ func TestUpstreamThatStopsReadingDoesNotBlockClient(t *testing.T) {
 func TestSlowPumpDoesNotCloseConnection(t *testing.T) {
 	received := make(chan bool, 1)
 	row := scriptedRow(t, 1, func(w *scriptedConn) { received <- w.expect("body" + getRequest) })
-	rc, err := New(Config{DialTimeout: testTimeout}, nil, nil).dial(t.Context(), row.Addr)
+	rc, err := New(Config{DialTimeout: testTimeout}, nil, nil).dial(t.Context(), &upstream{Row: row})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -163,7 +163,7 @@ func TestSlowPumpDoesNotCloseConnection(t *testing.T) {
 		}
 		close(p.done)
 	}()
-	if err := p.stop(rc); err != nil || p.aborted() {
+	if err := p.stop(rc); err != nil || !p.sentAll() {
 		t.Errorf("stop closed the connection: err = %v", err)
 	}
 	if _, err := io.WriteString(rc, getRequest); err != nil {

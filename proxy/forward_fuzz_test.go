@@ -3,11 +3,9 @@ package proxy
 import (
 	"bufio"
 	"bytes"
-	"context"
 	"errors"
 
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
 	"regexp"
@@ -70,17 +68,12 @@ func (r *recordingRow) serve(c net.Conn) {
 	}
 }
 
-// comparableFields returns the request fields that must match on both paths: all except random
-// values and framing.
+// comparableFields returns the request fields that both proxies must forward alike. It leaves out framing, and the
+// fields that only orch adds or removes.
 func comparableFields(r *http.Request) string {
 	var out []string
 	for name, values := range r.Header {
-		switch name {
-		case "X-Request-Id":
-			if len(values) == 1 && len(values[0]) == 16 {
-				continue
-			}
-		case "Connection", "Te", "Content-Length", "User-Agent":
+		if id := classifyField([]byte(name)); (id != fieldOther && id != fieldDate) || name == "User-Agent" {
 			continue
 		}
 		out = append(out, name+": "+strings.Join(values, " | "))
@@ -89,7 +82,7 @@ func comparableFields(r *http.Request) string {
 	return strings.Join(out, "\n")
 }
 
-// proxyPair is one proxy per path, each in front of its own recordingRow.
+// proxyPair is the proxy and referenceProxy, each in front of its own recordingRow.
 type proxyPair struct {
 	nativeAddr    string
 	reference     *memListener
@@ -99,50 +92,28 @@ type proxyPair struct {
 
 func newProxyPair(f testing.TB) *proxyPair {
 	pair := &proxyPair{reference: newMemListener()}
-	var listeners [2]net.Listener
-	listeners[1] = pair.reference
-	for i, reference := range []bool{false, true} {
-		row, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			f.Fatal(err)
-		}
+	var rows [2]Row
+	for i := range rows {
 		pair.rows[i] = &recordingRow{}
-		var serving sync.WaitGroup
-		serving.Go(func() {
-			for {
-				c, err := row.Accept()
-				if err != nil {
-					return
-				}
-				serving.Go(func() { pair.rows[i].serve(c) })
-			}
-		})
-		if !reference {
-			if listeners[0], err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
-				f.Fatal(err)
-			}
-			pair.nativeAddr = listeners[0].Addr().String()
-		}
-		p := New(Config{
-			Node: "n1", Logger: slog.New(slog.DiscardHandler), Hold: time.Millisecond, DrainTimeout: time.Second,
-			NetHTTP: reference,
-		}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
-		p.SetTable(Table{Index: 1, Services: []Service{{
-			Name: "acts", Routes: []string{"/"}, Mode: "leased",
-			Rows: []Row{{Number: 1, Generation: 1, Addr: row.Addr().String(), Direct: true}},
-		}}})
-		ctx, cancel := context.WithCancel(context.Background())
-		ended := make(chan error, 1)
-		go func() { ended <- p.Run(ctx, listeners[i]) }()
-		f.Cleanup(func() {
-			cancel()
-			if err := <-ended; err != nil {
-				f.Error(err)
-			}
-			row.Close()
-			serving.Wait()
+		rows[i] = scriptedRow(f, 1, func(c *scriptedConn) {
+			c.SetDeadline(time.Time{})
+			pair.rows[i].serve(c.TCPConn)
 		})
 	}
+
+	table := Table{Index: 1, Services: []Service{{Name: "acts", Routes: []string{"/"}, Mode: "leased", Rows: rows[:1]}}}
+	p := startProxyWith(f, Config{Node: "n1", Hold: time.Millisecond}, &turnCounter{}, table)
+	pair.nativeAddr = strings.TrimPrefix(p.url, "http://")
+
+	transport := &http.Transport{DisableCompression: true}
+	server := &http.Server{Handler: referenceProxy(p.Proxy, rows[1].Addr, transport), MaxHeaderBytes: maxHeaderBytes}
+	var serving sync.WaitGroup
+	serving.Go(func() { server.Serve(pair.reference) })
+	f.Cleanup(func() {
+		server.Close()
+		serving.Wait()
+		transport.CloseIdleConnections()
+	})
 	return pair
 }
 

@@ -1,13 +1,12 @@
 package proxy
 
 import (
-	"net/http"
 	"net/netip"
 	"strings"
 	"sync/atomic"
 )
 
-// This file tells a container who its client is. Both request paths use it.
+// This file tells a container who its client is.
 
 // peerInfo holds the client details that are the same for all requests on a connection.
 type peerInfo struct {
@@ -40,7 +39,7 @@ func (p *peerInfo) isTrustedProxy() bool { return p.trustedProxies != nil }
 
 // clientAddr returns the last address in the chain of proxies that is not a trusted one. Entries
 // before it come from the client itself. The result is invalid if that entry is not an address.
-func (p *peerInfo) clientAddr(h headerLookup) netip.Addr {
+func (p *peerInfo) clientAddr(h *header) netip.Addr {
 	addr := p.addr
 	if !p.isTrustedProxy() {
 		return addr
@@ -203,27 +202,6 @@ func portOfHost(host []byte) []byte {
 		return nil
 	}
 	return host[i:]
-}
-
-// setForwarding replaces the forwarding headers in out, on the net/http path.
-func (e *httpExchange) setForwarding(out http.Header) {
-	sent := request{host: unsafeBytes(e.in.Host)}
-	options := unsafeBytes(mapHeader{e.in.Header}.get("Connection"))
-
-	for name, values := range e.in.Header {
-		id := classifyField(unsafeBytes(name))
-		if !id.isForwarding() {
-			continue
-		}
-
-		delete(out, name)
-		drop := hasToken(options, strings.ToLower(name))
-		for _, value := range values {
-			sent.fields = append(sent.fields, headerField{unsafeBytes(name), unsafeBytes(value), id, drop})
-		}
-	}
-
-	addFieldLines(out, "", sent.appendForwarding(nil, &e.peer))
 }
 
 // trustedCall is a connection whose caller could set forwarding headers when it connected; see Config.TrustsCall.

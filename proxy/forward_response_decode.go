@@ -5,8 +5,8 @@ import (
 	"io"
 )
 
-// This file copies the response bodies that cannot be relayed as they are: those for HTTP/2
-// clients, and those that are compressed.
+// This file copies a response body without its framing. Only a body of known length for an HTTP/1 client
+// bypasses it.
 
 // bodyWriter receives a response body without its framing.
 type bodyWriter interface {
@@ -19,17 +19,47 @@ func (b *requestBuffers) negotiateCompression() *encoder {
 	if !b.state.service.Compress {
 		return nil
 	}
-	e := b.state.negotiateCompression(&b.req, &b.resp, b.resp.code, b.resp.length, b.req.minor == 1)
+	e := b.state.negotiateCompression(&b.req.header, &b.resp.header, b.resp.code, b.resp.length, b.req.minor == 1)
 	b.resp.compressed = e != nil
 	return e
+}
+
+// checkBodyStart rejects malformed chunks that have arrived with the header, while the client can still get an error.
+func (b *requestBuffers) checkBodyStart() error {
+	if !b.resp.chunked || b.resp.hasNoBody(b.req.method) {
+		return nil
+	}
+
+	var chunks chunkReader
+	chunks.resetForResponse()
+	for rest := b.respIn[b.respR:b.respW]; ; {
+		_, n, done, err := chunks.next(rest)
+		if err != nil {
+			return errResponseChunk
+		}
+		if done || n == 0 {
+			return nil
+		}
+		rest = rest[n:]
+	}
+}
+
+// readTrailers returns the field lines that follow a response body, which must have been copied.
+func (c *clientConn) readTrailers(rc *upstreamConn) ([]byte, error) {
+	if rc.stream == nil {
+		return c.bufs.responseChunks.trailers, nil
+	}
+
+	c.awaitUpstream()
+	defer c.awaitClient()
+	trailers, err := rc.stream.readTrailers()
+	return trailers, c.upstreamError(err)
 }
 
 // copyDecoded copies the response body to w, through e unless that is nil. It flushes before it
 // waits for the upstream, but not at the end.
 func (c *clientConn) copyDecoded(rc *upstreamConn, w bodyWriter, e *encoder) error {
 	bufs := c.bufs
-	bufs.responseChunks.resetForResponse()
-
 	to, left := io.Writer(w), bufs.resp.length
 	if e != nil {
 		e.Reset(w)
@@ -47,7 +77,7 @@ func (c *clientConn) copyDecoded(rc *upstreamConn, w bodyWriter, e *encoder) err
 
 		if e == nil {
 			err = w.Flush()
-		} else if nothingToRead(rc.raw) { // each flush makes the compression worse
+		} else if rc.isClean() { // each flush makes the compression worse
 			err = errors.Join(e.Flush(), w.Flush())
 		}
 		if err != nil {
@@ -96,23 +126,3 @@ func (b *requestBuffers) decodeBuffered(w io.Writer, left *int64) (done bool, er
 
 	return done, nil
 }
-
-// chunkWriter is the bodyWriter of an HTTP/1.1 client.
-type chunkWriter struct{ c *clientConn }
-
-// maxWrittenChunk keeps the output buffer small enough for the pool.
-const maxWrittenChunk = 8 << 10
-
-func (w chunkWriter) Write(b []byte) (int, error) {
-	for i := 0; i < len(b); i += maxWrittenChunk {
-		if len(w.c.bufs.respOut) >= responseBufferSize {
-			if err := w.Flush(); err != nil {
-				return i, err
-			}
-		}
-		w.c.appendBodyData(b[i:min(len(b), i+maxWrittenChunk)])
-	}
-	return len(b), nil
-}
-
-func (w chunkWriter) Flush() error { return w.c.flush() }

@@ -7,7 +7,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -56,26 +55,20 @@ func TestGRPCClientsGetProxyErrors(t *testing.T) {
 // TestGRPCRedirectBecomesError matters because gRPC clients do not follow redirects, but do show
 // messages.
 func TestGRPCRedirectBecomesError(t *testing.T) {
-	w := httptest.NewRecorder()
-	rec := &responseRecorder{ResponseWriter: w}
-	rec.writeGRPCError(redirectResponse("https://a.example", "/s/m%20n").(*localResponse))
-	if w.Code != http.StatusOK || rec.status != http.StatusPermanentRedirect || w.Header().Get("Grpc-Status") != "9" ||
-		w.Header().Get("Grpc-Message") != "redirected to https://a.example/s/m%2520n" {
-		t.Errorf("response = %d %v, counted as %d, want FailedPrecondition with the location, counted as 308",
-			w.Code, w.Header(), rec.status)
+	redirect := redirectResponse("https://a.example", "/s/m%20n").(*localResponse)
+	const want = "Grpc-Status: 9\r\nGrpc-Message: redirected to https://a.example/s/m%2520n\r\n"
+	if got := string(redirect.appendGRPCStatus(nil)); got != want {
+		t.Errorf("fields = %q, want %q", got, want)
 	}
 }
 
-// TestHTTP1RequestToHTTP2ServiceIsRejected checks that the error explains why, and that the
-// connection stays usable.
-func TestHTTP1RequestToHTTP2ServiceIsRejected(t *testing.T) {
+func TestUpgradeToHTTP2ContainerIsRejected(t *testing.T) {
 	row, _, _ := serveGRPC(t, 1)
 	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, row))
-	for range 2 {
-		if resp, body := doRequest(t, "POST", p.url+"/x", "abc"); resp.StatusCode != http.StatusHTTPVersionNotSupported ||
-			!strings.Contains(body, "requires HTTP/2") {
-			t.Errorf("unexpected response %s %s", resp.Status, body)
-		}
+	c := dialProxy(t, p)
+	c.send("GET / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
+	if header := c.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 505 ") {
+		t.Errorf("response = %q, want 505", header)
 	}
 	awaitDrained(t, p, 1)
 }

@@ -79,7 +79,7 @@ type optionClient struct {
 func (pp protocolPair) start(t testing.TB, cfg Config, table Table) *optionClient {
 	t.Helper()
 	cfg.DialTimeout = testTimeout
-	p := requestPath{cfg.NetHTTP}.startWithConfig(t, cfg, table)
+	p := requestPath{}.startWithConfig(t, cfg, table)
 	c := &optionClient{proxy: p, url: p.url, transport: &http.Transport{
 		Protocols: new(http.Protocols), DisableCompression: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
 	}}

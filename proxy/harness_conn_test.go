@@ -125,7 +125,7 @@ func startWithConfig(t *testing.T, cfg Config, table Table) *testProxy {
 
 func (via requestPath) startWithConfig(t testing.TB, cfg Config, table Table) *testProxy {
 	t.Helper()
-	cfg.Node, cfg.NetHTTP = "n1", via.netHTTP
+	cfg.Node = "n1"
 	return startProxyWith(t, cfg, &turnCounter{}, table)
 }
 

@@ -217,10 +217,9 @@ func (s *virtualSite) send(node int, r *http.Request) visit {
 	ctx, cancel := context.WithTimeout(s.ctx, s.patience)
 	defer cancel()
 
-	w := httptest.NewRecorder()
 	began := time.Now()
-	s.nodes[node%len(s.nodes)].ServeHTTP(w, r.WithContext(ctx))
-	return visit{w.Code, w.Header(), time.Since(began)}
+	w := serveInMemory(s.nodes[node%len(s.nodes)], r.WithContext(ctx))
+	return visit{w.Code, w.Result().Header, time.Since(began)}
 }
 
 func (s *virtualSite) get(node int, path string) visit {

@@ -243,3 +243,21 @@ func trailerAllowed(line []byte) (allowed bool, err error) {
 	}
 	return !bytes.HasPrefix(bytes.ToLower(n), []byte("if-")), nil
 }
+
+// appendChunk appends data, unless it is empty, because that would end the body.
+func appendChunk(b, data []byte) []byte {
+	if len(data) == 0 {
+		return b
+	}
+	b = appendHex(b, uint64(len(data)))
+	b = append(b, "\r\n"...)
+	b = append(b, data...)
+	return append(b, "\r\n"...)
+}
+
+// appendLastChunk ends a chunked body. trailers are field lines.
+func appendLastChunk(b, trailers []byte) []byte {
+	b = append(b, "0\r\n"...)
+	b = append(b, trailers...)
+	return append(b, "\r\n"...)
+}

@@ -74,8 +74,8 @@ func (c *comparison) isKnown(kind differenceKind, list []knownDifference) bool {
 }
 
 // newCatchAllProxy returns a proxy that routes every path to one service. It is not started.
-func newCatchAllProxy(reference bool) *Proxy {
-	p := New(Config{Node: "n1", NetHTTP: reference, Hold: time.Millisecond}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
+func newCatchAllProxy() *Proxy {
+	p := New(Config{Node: "n1", Hold: time.Millisecond}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
 	p.SetTable(Table{Index: 1, Services: []Service{{Name: "acts", Routes: []string{"/"}, Mode: "leased", ExposeInternal: true}}})
 	return p
 }
@@ -119,11 +119,11 @@ func parseReference(p *Proxy, b []byte) (msg parsedMessage, err error) {
 			return
 		}
 		called = true
-		x := &httpExchange{proxy: p}
-		if err = x.admit(r); err == nil {
+		var path string
+		if path, err = referenceAdmits(p, r); err == nil {
 			expect := r.Header.Get("Expect") != "" && r.ContentLength != 0 && r.ProtoMinor == 1
 			msg = parsedMessage{
-				method: r.Method, target: r.URL.RequestURI(), path: x.state.path, host: r.Host, length: r.ContentLength,
+				method: r.Method, target: r.URL.RequestURI(), path: path, host: r.Host, length: r.ContentLength,
 				chunked: len(r.TransferEncoding) > 0, expect: expect,
 			}
 		}
@@ -206,7 +206,7 @@ var untrustedPeer = peerInfo{ip: "192.0.2.1", forwarded: forwardedFor(netip.Must
 // TestKnownDifferencesReproduce checks that each example shows its difference, and that the listed
 // side is the one that rejects.
 func TestKnownDifferencesReproduce(t *testing.T) {
-	p, pair := newCatchAllProxy(false), newProxyPair(t)
+	p, pair := newCatchAllProxy(), newProxyPair(t)
 	seen := map[string]bool{}
 	for _, d := range knownDifferences {
 		t.Run(d.name, func(t *testing.T) {

@@ -36,7 +36,7 @@ func FuzzRequestHeader(f *testing.F) {
 	for _, c := range requestFields {
 		f.Add([]byte("GET / HTTP/1.1\r\nHost: h\r\n" + c.sent + "\r\n"))
 	}
-	p := newCatchAllProxy(false)
+	p := newCatchAllProxy()
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if len(b) > maxHeaderBytes/2 {
 			return // size limits have their own tests
@@ -271,7 +271,7 @@ func (c *fuzzChoices) writeChunks(b *bytes.Buffer) {
 }
 
 func FuzzComposedRequest(f *testing.F) {
-	p := newCatchAllProxy(false)
+	p := newCatchAllProxy()
 	fuzzComposed(f, func(t *testing.T, c fuzzChoices) {
 		var b bytes.Buffer
 		c.writeRequest(&b)

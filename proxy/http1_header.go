@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"bytes"
-	"net/http"
 	"strings"
 )
 
@@ -390,13 +389,8 @@ func hasToken(value []byte, want string) bool {
 	return false
 }
 
-// headerLookup reads the fields of a parsed header or of an http.Header.
-type headerLookup interface {
-	// get returns the values of a field, joined by its separator. name must be in canonical form. The
-	// result is valid only as long as the header.
-	get(name string) string
-}
-
+// get returns the values of a field, joined by its separator. name must be in canonical form. The result is valid
+// only as long as the header.
 func (h *header) get(name string) (value string) {
 	var joined []byte
 	for i := range h.fields {
@@ -428,11 +422,6 @@ func (h *header) Del(name string) {
 func (f *headerField) is(name string) bool {
 	return len(f.name) == len(name) && !f.drop && strings.EqualFold(unsafeString(f.name), name)
 }
-
-// mapHeader is the headerLookup of net/http's messages.
-type mapHeader struct{ http.Header }
-
-func (h mapHeader) get(name string) string { return strings.Join(h.Header[name], separatorOf(name)) }
 
 func separatorOf(name string) string {
 	if name == "Cookie" {

@@ -257,6 +257,9 @@ func (r *request) keepAlive() bool {
 	return !r.connClose
 }
 
+// acceptsTrailers reports whether the client can receive trailers.
+func (r *request) acceptsTrailers() bool { return r.http2 || (r.trailers && r.minor == 1) }
+
 // hasNoBody reports whether the request has no body.
 func (r *request) hasNoBody() bool { return !r.chunked && r.length <= 0 }
 

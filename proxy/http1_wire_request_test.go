@@ -257,8 +257,8 @@ var badChunks = []rejectedCase{
 // goodChunks lists valid chunked bodies and their forwarded form.
 var goodChunks = []forwardedCase{
 	{"no chunk", "0\r\n\r\n", "0\r\n\r\n"},
-	{"chunks", "5\r\nhello\r\n6\r\n world\r\n0\r\n\r\n", "5\r\nhello\r\n6\r\n world\r\n0\r\n\r\n"},
-	{"sizes in other forms", "0005\r\nhello\r\nB\r\n, the world\r\n000\r\n\r\n", "5\r\nhello\r\nb\r\n, the world\r\n0\r\n\r\n"},
+	{"chunks", "5\r\nhello\r\n6\r\n world\r\n0\r\n\r\n", "b\r\nhello world\r\n0\r\n\r\n"},
+	{"sizes in other forms", "0005\r\nhello\r\nB\r\n, the world\r\n000\r\n\r\n", "10\r\nhello, the world\r\n0\r\n\r\n"},
 	{"extensions", "5;a;b=c\r\nhello\r\n0;d=\"\\\";\"\r\n\r\n", "5\r\nhello\r\n0\r\n\r\n"},
 	{"a body that looks like an end", "7\r\n0\r\n\r\nhi\r\n0\r\n\r\n", "7\r\n0\r\n\r\nhi\r\n0\r\n\r\n"},
 	{"trailers", "0\r\nX-Sum: 1\r\n\r\n", "0\r\nX-Sum: 1\r\n\r\n"},
@@ -310,7 +310,7 @@ func TestWireLimits(t *testing.T) {
 		{name: "a buffered body above the limit", configure: body, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 6\r\n\r\nhello!", want: errorResponse(413, bodyTooLarge(5), "")},
 		{name: "an unsent body above the limit", configure: body, sent: "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 600\r\n\r\n" + secondRequest, want: tooLarge, closesClient: true},
 		{name: "a body above the limit that waits for 100", configure: body, sent: "POST / HTTP/1.1\r\nHost: h\r\nExpect: 100-continue\r\nContent-Length: 6\r\n\r\n", want: tooLarge, closesClient: true},
-		{name: "chunks at the limit", configure: body, sent: chunked + "2\r\nhe\r\n3\r\nllo\r\n0\r\n\r\n", row: []upstreamStep{{expect: forwardedChunked + "2\r\nhe\r\n3\r\nllo\r\n0\r\n\r\n", reply: emptyResponse}}, want: emptyResponse},
+		{name: "chunks at the limit", configure: body, sent: chunked + "2\r\nhe\r\n3\r\nllo\r\n0\r\n\r\n", row: []upstreamStep{{expect: forwardedChunked + "5\r\nhello\r\n0\r\n\r\n", reply: emptyResponse}}, want: emptyResponse},
 		{name: "a chunk above the limit", configure: body, sent: chunked + "6\r\nhello!\r\n0\r\n\r\n" + secondRequest, row: []upstreamStep{{expect: forwardedChunked}}, want: tooLarge, closesClient: true, closesUpstream: true},
 		{name: "chunks above the limit together", configure: body, sent: chunked + "3\r\nhel\r\n", row: []upstreamStep{{expect: forwardedChunked + "3\r\nhel\r\n", reply: hint}}, want: hint, more: []clientStep{{"3\r\nlo!\r\n0\r\n\r\n" + secondRequest, tooLarge}}, closesClient: true, closesUpstream: true},
 		{name: "a huge chunk size", configure: body, sent: chunked + "ffffffff\r\nhello!", row: []upstreamStep{{expect: forwardedChunked}}, want: tooLarge, closesClient: true, closesUpstream: true},

@@ -124,7 +124,7 @@ func (re *response) append(b []byte, r *request, state *requestState, after afte
 		f := &re.fields[i]
 		switch {
 		case f.drop, len(state.service.Headers) > 0 && state.service.overridesHeader(f.name):
-		case f.id == fieldOther, f.id >= fieldExpect && f.id <= fieldRequestID, f.id == fieldTrailer && re.chunked && r.trailers && r.minor == 1:
+		case f.id == fieldOther, f.id >= fieldExpect && f.id <= fieldRequestID, f.id == fieldTrailer && re.chunked && r.acceptsTrailers():
 			b = f.append(b)
 		}
 	}
@@ -185,24 +185,12 @@ func (rs *requestState) appendDebugHeaders(b []byte) []byte {
 // append appends the complete response to req. req is nil if the request could not be parsed, in
 // which case after must be thenClose.
 func (r *localResponse) append(b []byte, req *request, after afterResponse) []byte {
-	fields, body := r.content(req != nil && req.acceptsHTML())
 	b = append(b, "HTTP/1.1 "...)
 	b = strconv.AppendInt(b, int64(r.status), 10)
 	b = append(b, ' ')
-	b = append(b, r.reasonPhrase()...)
+	b = append(b, http.StatusText(r.status)...)
 	b = append(b, "\r\n"...)
-	b = appendDate(b)
-	b = append(b, fields...)
-
-	if r.location != "" {
-		b = append(b, "Location: "...)
-		b = append(b, r.location...)
-		b = append(b, "\r\n"...)
-	}
-	b = appendLength(b, int64(len(body)))
-	if r.retryAfter() {
-		b = append(b, "Retry-After: 1\r\n"...)
-	}
+	b, body := r.appendFields(b, req != nil && req.acceptsHTML())
 
 	switch {
 	case after == thenClose:
@@ -217,6 +205,21 @@ func (r *localResponse) append(b []byte, req *request, after afterResponse) []by
 	}
 
 	return append(b, body...)
+}
+
+// appendFields appends the response's field lines, and returns its body.
+func (r *localResponse) appendFields(b []byte, browser bool) (_, body []byte) {
+	fields, body := r.content(browser)
+	b = append(appendDate(b), fields...)
+	if r.location != "" {
+		b = appendField(b, "Location", unsafeBytes(r.location))
+	}
+
+	b = appendLength(b, int64(len(body)))
+	if r.retryAfter() {
+		b = append(b, "Retry-After: 1\r\n"...)
+	}
+	return b, body
 }
 
 // appendDate appends the Date field, which every response needs (RFC 9110, 6.6.1).

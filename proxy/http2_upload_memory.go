@@ -59,7 +59,7 @@ func (p *Proxy) meterUpload(w http.ResponseWriter, r *http.Request) (metered *ht
 }
 
 func isLargeHTTP2Upload(r *http.Request) bool {
-	return r.ProtoMajor > 1 && (r.ContentLength < 0 || r.ContentLength > smallUpload)
+	return r.ContentLength < 0 || r.ContentLength > smallUpload
 }
 
 // Read implements io.Reader.

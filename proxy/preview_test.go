@@ -43,7 +43,7 @@ func TestWhoWaitsForAPreview(t *testing.T) {
 				if err := rs.begin(p, "", c.method, "", "/", time.Now(), nil); err != nil {
 					t.Fatal(err)
 				}
-				if err := rs.admit(t.Context(), &peerInfo{}, mapHeader{http.Header{"Accept": {c.accept}}}, "/"); err != nil {
+				if err := rs.admit(t.Context(), &peerInfo{}, headerOf(http.Header{"Accept": {c.accept}}), "/"); err != nil {
 					t.Fatal(err)
 				}
 				err := rs.claimUpstream(t.Context())
@@ -73,7 +73,7 @@ func TestOnlyAdmittedOutsideRequestsUseAPreview(t *testing.T) {
 		p.SetTable(table)
 		var rs requestState
 		rs.begin(p, "", "GET", "", c.path, time.Now(), nil)
-		if rs.admit(t.Context(), &c.peer, mapHeader{}, c.path); uses != c.uses {
+		if rs.admit(t.Context(), &c.peer, &header{}, c.path); uses != c.uses {
 			t.Errorf("%s: %d uses, want %d", name, uses, c.uses)
 		}
 	}

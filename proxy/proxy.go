@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"net/http"
 	"sync"
@@ -27,9 +26,8 @@ type Proxy struct {
 	counter         turns.Counter
 	suspects        Suspects
 	dialer          net.Dialer
-	transport       *http.Transport
-	recentTransport *http.Transport // reuses only connections that are assumed to be open
-	freshTransport  *http.Transport // reuses no connections
+	healthTransport *http.Transport // for health checks
+	freshTransport  *http.Transport // the same, but reuses no connections
 	h2cTransport    *http.Transport // for rows that use HTTP/2
 	metrics         *proxyMetrics
 	clients         connRegistry
@@ -79,21 +77,16 @@ func New(cfg Config, counter turns.Counter, suspects Suspects) *Proxy {
 	p.relayCtx, p.abortRelays = context.WithCancel(context.Background())
 	p.dialer = net.Dialer{Timeout: cfg.DialTimeout, KeepAlive: 15 * time.Second}
 
-	p.transport = &http.Transport{
+	p.healthTransport = &http.Transport{
 		DialContext:            p.connect,
-		MaxIdleConnsPerHost:    maxIdlePerUpstream,
 		IdleConnTimeout:        upstreamIdleTimeout,
-		ExpectContinueTimeout:  continueTimeout,
-		DisableCompression:     true, // forward the client's Accept-Encoding unchanged
+		DisableCompression:     true,
 		MaxResponseHeaderBytes: maxHeaderBytes,
-		ReadBufferSize:         16 << 10,
-		WriteBufferSize:        16 << 10,
 	}
-	p.retryBudget.tokens.Store(minRetriesPerSecond * retryBurstSeconds)
-	p.recentTransport = p.transport.Clone()
-	p.recentTransport.IdleConnTimeout = safeIdleMillis * time.Millisecond
-	p.freshTransport = p.transport.Clone()
+	p.freshTransport = p.healthTransport.Clone()
 	p.freshTransport.DisableKeepAlives = true
+	p.h2cTransport = p.newH2CTransport()
+	p.retryBudget.tokens.Store(minRetriesPerSecond * retryBurstSeconds)
 
 	p.grpcCfg = cfg
 	p.grpcCfg.BodyTimeout, p.grpcCfg.MinBodyRate = cfg.ResponseIdleTimeout, 0
@@ -102,12 +95,6 @@ func New(cfg Config, counter turns.Counter, suspects Suspects) *Proxy {
 	p.callCfg.HeaderTimeout = noTimeout
 	p.callCfg.BodyTimeout = noTimeout
 	p.callCfg.MinBodyRate = 0
-
-	p.h2cTransport = p.transport.Clone()
-	p.h2cTransport.DialContext = p.connectHTTP2
-	p.h2cTransport.Protocols = new(http.Protocols)
-	p.h2cTransport.Protocols.SetUnencryptedHTTP2(true)
-	p.h2cTransport.HTTP2 = &http.HTTP2Config{SendPingTimeout: upstreamPingInterval, PingTimeout: http2AckTimeout}
 
 	p.limits = headerLimits{cfg.MaxHeaderBytes, cfg.MaxHeaderFields, cfg.MaxTarget}
 	p.requestBufs.New = func() any { return newRequestBuffers(&p.limits) }
@@ -150,8 +137,7 @@ func (p *Proxy) Run(ctx context.Context, listeners ...net.Listener) error {
 	stop()
 	refillers.Wait()
 
-	p.transport.CloseIdleConnections()
-	p.recentTransport.CloseIdleConnections()
+	p.healthTransport.CloseIdleConnections()
 	p.h2cTransport.CloseIdleConnections()
 	p.pipes.close()
 
@@ -184,27 +170,23 @@ func (p *Proxy) serve(ctx context.Context, listeners []net.Listener) error {
 	defer stop(nil)
 
 	g, ctx := errgroup.WithContext(ctx)
-	server := p.newHTTPServer(abortCtx)
+	server := p.newHTTP2Server(abortCtx)
 	http2Conns := newConnListener()
 	g.Go(func() error { return wrapServeError(server.Serve(http2Conns)) })
 	g.Go(func() error { p.clients.sweep(abortCtx, p); return nil })
 
-	var nativeListeners sync.Map // of *net.Listener; those of a service are closed when it is removed
+	var open sync.Map // of *net.Listener; those of a service are closed when it is removed
 	var accepting sync.WaitGroup
 	startListener := func(l net.Listener) {
 		l, to := listenerDestination(l)
-		secure, isTLS := l.(*tlsListener)
-		if isTLS {
+		if secure, isTLS := l.(*tlsListener); isTLS {
 			p.registerTLSListener(secure)
-		} else if p.cfg.NetHTTP && to == (destination{}) {
-			g.Go(func() error { return wrapServeError(server.Serve(l)) })
-			return
 		}
 
-		nativeListeners.Store(&l, nil)
+		open.Store(&l, nil)
 		accepting.Add(1)
 		g.Go(func() error {
-			defer nativeListeners.Delete(&l)
+			defer open.Delete(&l)
 			return p.acceptLoop(ctx, abortCtx, l, to, http2Conns, accepting.Done)
 		})
 	}
@@ -224,7 +206,7 @@ func (p *Proxy) serve(ctx context.Context, listeners []net.Listener) error {
 	takeover, takenOver := context.Cause(ctx).(TakenOver)
 	p.clients.takenOver.Store(takenOver)
 	p.shuttingDown.Store(!takenOver) // send new clients to other nodes, unless the next process serves them here
-	for l := range nativeListeners.Range {
+	for l := range open.Range {
 		interruptAccept(*l.(*net.Listener))
 	}
 	accepting.Wait() // accepted connections are always served
@@ -255,25 +237,6 @@ func (p *Proxy) serve(ctx context.Context, listeners []net.Listener) error {
 }
 
 var errDraining = errors.New("the node is shutting down")
-
-// newHTTPServer returns the server for HTTP/2 clients.
-func (p *Proxy) newHTTPServer(abortCtx context.Context) *http.Server {
-	protocols := new(http.Protocols)
-	protocols.SetHTTP1(true)
-	protocols.SetHTTP2(true)
-	protocols.SetUnencryptedHTTP2(true)
-	return &http.Server{
-		Protocols: protocols, ConnContext: withTrackedConn,
-		HTTP2: &http.HTTP2Config{
-			MaxConcurrentStreams:          maxHTTP2Streams,
-			MaxReceiveBufferPerStream:     http2StreamWindow,
-			MaxReceiveBufferPerConnection: http2ConnWindow,
-		},
-		Handler: http.HandlerFunc(p.ServeHTTP), ReadHeaderTimeout: p.cfg.HeaderTimeout, IdleTimeout: p.cfg.IdleTimeout, MaxHeaderBytes: p.cfg.MaxHeaderBytes,
-		ErrorLog:    slog.NewLogLogger(p.cfg.Logger.Handler(), slog.LevelDebug),
-		BaseContext: func(net.Listener) context.Context { return abortCtx },
-	}
-}
 
 func wrapServeError(err error) error {
 	if errors.Is(err, http.ErrServerClosed) {

@@ -111,7 +111,7 @@ type requestPath struct{ netHTTP bool }
 
 // onBothPaths runs a test on the native path and on the net/http path, at the same time.
 func onBothPaths(t *testing.T, test func(*testing.T, requestPath)) {
-	for name, via := range map[string]requestPath{"native": {}, "nethttp": {netHTTP: true}} {
+	for name, via := range map[string]requestPath{"native": {}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			test(t, via)
@@ -134,7 +134,7 @@ func startProxy(t testing.TB, name string, source *turnCounter, table Table) *te
 
 func (via requestPath) startProxy(t testing.TB, name string, source *turnCounter, table Table) *testProxy {
 	t.Helper()
-	return startProxyWith(t, Config{Node: name, Hold: 200 * time.Millisecond, NetHTTP: via.netHTTP}, source, table)
+	return startProxyWith(t, Config{Node: name, Hold: 200 * time.Millisecond}, source, table)
 }
 
 // startProxyWith runs a proxy after applying the before functions to it.
@@ -416,7 +416,7 @@ func testRequestWaitsForRow(t *testing.T, via requestPath) {
 		t.Errorf("response = %s %q, want 503 with Retry-After", resp.Status, body)
 	}
 	source := &turnCounter{}
-	p = startProxyWith(t, Config{Node: "n1", Hold: testTimeout, NetHTTP: via.netHTTP}, source, untimedTable())
+	p = startProxyWith(t, Config{Node: "n1", Hold: testTimeout}, source, untimedTable())
 	conn := dialProxy(t, p)
 	conn.send("GET /api/x HTTP/1.1\r\nHost: h\r\n\r\n")
 	testutil.WaitFor(t, "the waiting request is reported", func() bool { return source.servedCount() == 1 })

@@ -6,10 +6,10 @@ import (
 	"orch/proxy/turns"
 )
 
-// requestState is the routing and retry state of one request. Both request paths use it.
+// requestState is the routing and retry state of one request.
 type requestState struct {
 	proxy            *Proxy
-	client           *clientConn   // nil if the context signals a disconnect, as for HTTP/2
+	client           *clientConn
 	routing          *routingTable // the table that service came from
 	service          *service
 	listenerService  string // service whose ServiceListener accepted the request
@@ -51,7 +51,7 @@ type requestState struct {
 	gaveUp        bool          // the client stopped waiting before there was a response
 	firstStart    bool          // the service had FirstStart when the request arrived
 	upload        *uploadClock  // nil unless the body is streamed
-	header        headerLookup  // nil until admit
+	header        *header       // nil until admit
 	peer          *peerInfo     // nil until admit
 	sender        requestSender // zero until admit, and for a call by name
 	isRefused     bool          // by an access rule

@@ -64,7 +64,7 @@ func FuzzForwardedFor(f *testing.F) {
 	client, balancer := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("10.0.0.1")
 	addrOf := func(from netip.Addr, chain ...string) netip.Addr {
 		peer := p.newPeerInfo(from, false)
-		return peer.clientAddr(mapHeader{http.Header{"X-Forwarded-For": chain}})
+		return peer.clientAddr(headerOf(http.Header{"X-Forwarded-For": chain}))
 	}
 	f.Fuzz(func(t *testing.T, claimed string) {
 		if direct, relayed := addrOf(client, claimed), addrOf(balancer, claimed, "192.0.2.1:9, 10.0.0.2"); direct != client || relayed != client {

@@ -71,8 +71,7 @@ func mayResendOnNewConn(method string, err error) bool {
 // isUpstreamFault reports whether err is certainly the row's fault.
 func isUpstreamFault(err error) bool {
 	var r *localResponse
-	var tooLarge *http.MaxBytesError
-	return !errors.As(err, &r) && !errors.As(err, &tooLarge) && !errors.Is(err, errClientGone)
+	return !errors.As(err, &r) && !errors.Is(err, errClientGone)
 }
 
 // isNetworkUnreachable reports whether err comes from the network path rather than from the

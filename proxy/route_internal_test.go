@@ -57,7 +57,7 @@ func BenchmarkIsInternalPath(b *testing.B) {
 // services, until it shuts down.
 func TestAliveEndpoint(t *testing.T) {
 	for _, netHTTP := range []bool{false, true} {
-		p := startProxyWith(t, Config{Node: "n1", NetHTTP: netHTTP}, &turnCounter{}, Table{})
+		p := startProxyWith(t, Config{Node: "n1"}, &turnCounter{}, Table{})
 		send := func(table Table, path string, want int) {
 			t.Helper()
 			p.SetTable(table)

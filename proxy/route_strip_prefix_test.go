@@ -19,7 +19,7 @@ func TestStripPrefix(t *testing.T) {
 		table := actsTable(1, row)
 		s := &table.Services[0]
 		s.StripPrefix, s.Routes = true, []string{"/shop", "/a b", "/shop/old/"}
-		p := startProxyWith(t, Config{Node: "n1", Hold: time.Millisecond, NetHTTP: !native}, &turnCounter{}, table)
+		p := startProxyWith(t, Config{Node: "n1", Hold: time.Millisecond}, &turnCounter{}, table)
 		for path, want := range map[string]string{
 			"/shop":                   "/ /shop",
 			"/shop?x=/shop":           "/?x=/shop /shop",

@@ -99,7 +99,7 @@ func TestNoKeepAliveGivesEachRequestAConnection(t *testing.T) {
 				dials.Add(1)
 				return d.DialContext(ctx, network, addr)
 			}
-			c := via.start(t, Config{NetHTTP: via.netHTTP, Dial: dial}, table)
+			c := via.start(t, Config{Dial: dial}, table)
 			c.get(t, "/")
 
 			changed := table.Services[0]

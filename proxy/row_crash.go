@@ -145,7 +145,7 @@ func (p *Proxy) probeHealth(ctx context.Context, s *service, u *upstream) health
 	}
 	req.Host = host
 
-	resp, err := p.transportFor(s, u).RoundTrip(req)
+	resp, err := p.healthTransportFor(s, u).RoundTrip(req)
 	switch {
 	case errors.Is(err, errNodeResources): // a local failure says nothing about the row
 		return healthUnknown
@@ -158,6 +158,16 @@ func (p *Proxy) probeHealth(ctx context.Context, s *service, u *upstream) health
 
 	io.Copy(io.Discard, io.LimitReader(resp.Body, maxHeaderBytes)) // so that the connection can be reused
 	return healthOfStatus(resp.StatusCode, path)
+}
+
+func (p *Proxy) healthTransportFor(s *service, u *upstream) *http.Transport {
+	switch {
+	case u.HTTP2:
+		return p.h2cTransport
+	case s.NoKeepAlive:
+		return p.freshTransport
+	}
+	return p.healthTransport
 }
 
 func healthOfStatus(status int, path string) healthResult {

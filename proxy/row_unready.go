@@ -1,8 +1,6 @@
 package proxy
 
 import (
-	"context"
-	"errors"
 	"slices"
 	"time"
 )
@@ -96,22 +94,6 @@ func (p *Proxy) closeUnready(k containerKey, pending *pendingClose) {
 	}
 
 	p.clients.each(func(c *clientConn) { c.disconnectFrom(k) })
-	for _, u := range p.upstreams {
-		if u.is(k) {
-			for cancel := range u.exchanges.Range {
-				(*cancel.(*context.CancelCauseFunc))(errUnready)
-			}
-		}
-	}
-}
-
-var errUnready = errors.New("the container is no longer ready")
-
-// cancelWhenUnready registers a request of the net/http path until ctx is done. These requests share
-// their connections, so the scan of clients does not find them.
-func (u *upstream) cancelWhenUnready(ctx context.Context, cancel context.CancelCauseFunc) {
-	u.exchanges.Store(&cancel, nil)
-	context.AfterFunc(ctx, func() { u.exchanges.Delete(&cancel) })
 }
 
 // attachTarget records the container that the client reaches by the name or a port of its service.

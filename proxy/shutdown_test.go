@@ -232,7 +232,6 @@ func TestInterruptedIdleConnectionServesPendingRequest(t *testing.T) {
 					// its clock does not advance without Run
 					p := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{})
 					p.SetTable(actsTable(1, startBackend(t, 1, nil)))
-					defer p.transport.CloseIdleConnections()
 					c := &clientConn{proxy: p, ctx: t.Context(), conn: conn}
 					if s, ok := conn.(*tlsConn); ok {
 						c.sock = rawSocket(s.tracked.Conn)

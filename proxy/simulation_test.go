@@ -9,7 +9,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"net/netip"
 	"path"
 	"runtime"
@@ -26,8 +25,8 @@ import (
 )
 
 // This file simulates services and their clients in virtual time. Each request carries the seed of its random
-// numbers, so it arrives at the same time and takes the same work with and without the proxy. Requests take the
-// net/http path, because the native path needs sockets; a client that gives up is noticed at once, as over HTTP/2.
+// numbers, so it arrives at the same time and takes the same work with and without the proxy. Requests are HTTP/2
+// streams, which need no socket, so a client that gives up is noticed at once.
 
 // simBalancer is what stands between clients and containers: that many nodes, or plainRoundRobin.
 type simBalancer int
@@ -210,9 +209,8 @@ func (c *simClient) send(call simCall) int {
 		r.Body = io.NopCloser(&simUpload{c.sim, c.sim.now() + call.uploadTime, strings.NewReader(simBody)})
 	}
 
-	w := httptest.NewRecorder()
-	c.sim.nodes[c.node%len(c.sim.nodes)].ServeHTTP(w, r)
-	if ctx.Err() != nil || w.Body.Len() == 0 {
+	w := serveInMemory(c.sim.nodes[c.node%len(c.sim.nodes)], r)
+	if ctx.Err() != nil || w.Body == nil || w.Body.Len() == 0 {
 		return http.StatusGatewayTimeout
 	}
 

@@ -29,7 +29,7 @@ type requestSender struct {
 	viaUntrustedProxy bool
 }
 
-func senderOf(peer *peerInfo, h headerLookup) requestSender {
+func senderOf(peer *peerInfo, h *header) requestSender {
 	return requestSender{
 		addr: peer.clientAddr(h), agent: h.get("User-Agent"),
 		viaUntrustedProxy: !peer.isTrustedProxy() && h.get("X-Forwarded-For") != "",

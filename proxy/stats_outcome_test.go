@@ -23,7 +23,7 @@ type outcomeTest struct {
 // forEachOutcomePath covers the native path, HTTP/2 clients of it, and the net/http path.
 func forEachOutcomePath(t *testing.T, f http.HandlerFunc, edit func(*Service), test func(*testing.T, outcomeTest)) {
 	for name, pp := range map[string]protocolPair{
-		"native": {}, "nethttp": {}, "http2 client": {clientHTTP2: true},
+		"native": {}, "http2 client": {clientHTTP2: true},
 		"http2 container": {clientHTTP2: true, rowHTTP2: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -35,7 +35,7 @@ func forEachOutcomePath(t *testing.T, f http.HandlerFunc, edit func(*Service), t
 				r.Method, r.Host, r.Target = strings.Clone(r.Method), strings.Clone(r.Host), strings.Clone(r.Target)
 				recorded <- r
 			}
-			cfg := Config{NetHTTP: name == "nethttp", HalfCloseTimeout: time.Millisecond, RecordRequest: record}
+			cfg := Config{HalfCloseTimeout: time.Millisecond, RecordRequest: record}
 			cfg.abandonAfter = testAbandonAfter
 			test(t, outcomeTest{pp.start(t, cfg, table), recorded})
 		})
@@ -460,16 +460,13 @@ func TestWaitForTheFirstContainerIsExcused(t *testing.T) {
 	})
 }
 
-type grpcContentType struct{}
-
-func (grpcContentType) get(string) string { return "application/grpc" }
-
 func TestWhoIsAtFaultDuringAnUpload(t *testing.T) {
+	grpc := headerOf(http.Header{"Content-Type": {"application/grpc"}})
 	synctest.Test(t, func(t *testing.T) {
 		for name, c := range map[string]struct {
 			reads, size int64
 			silence     time.Duration
-			header      headerLookup
+			header      *header
 			response    *localResponse
 			client      bool
 		}{
@@ -477,9 +474,9 @@ func TestWhoIsAtFaultDuringAnUpload(t *testing.T) {
 			"stopped":        {50, 4096, time.Second, nil, errUnreachable, true},
 			"very slow":      {50, 1, 0, nil, errUnreachable, true},
 			"crashed":        {0, 0, time.Second, nil, errCrashed, false},
-			"idle stream":    {0, 0, time.Minute, grpcContentType{}, errUnreachable, false},
-			"usual deadline": {0, 0, 5 * time.Second, grpcContentType{}, errGRPCDeadline, false},
-			"short deadline": {0, 0, time.Millisecond, grpcContentType{}, errGRPCDeadline, true},
+			"idle stream":    {0, 0, time.Minute, grpc, errUnreachable, false},
+			"usual deadline": {0, 0, 5 * time.Second, grpc, errGRPCDeadline, false},
+			"short deadline": {0, 0, time.Millisecond, grpc, errGRPCDeadline, true},
 		} {
 			rs := requestState{start: time.Now(), upload: &uploadClock{}, header: c.header}
 			for range c.reads {

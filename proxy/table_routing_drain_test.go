@@ -105,7 +105,6 @@ func (f *fakeLeader) replace(i int) {
 // TestDrainUnderLoad adds, removes, drains and replaces rows under load, and no request may fail.
 func TestDrainUnderLoad(t *testing.T) {
 	t.Run("native", func(t *testing.T) { testDrainUnderLoad(t, requestPath{}, 1000) })
-	t.Run("nethttp", func(t *testing.T) { testDrainUnderLoad(t, requestPath{netHTTP: true}, 200) })
 }
 
 func TestDrainUnderLongLoad(t *testing.T) {

@@ -118,9 +118,8 @@ func (c *clientConn) dialAnyUpstream(state *requestState) (*upstreamConn, error)
 		if err := state.claimUpstream(c.ctx); err != nil {
 			return nil, err
 		}
-		rc, err := c.proxy.dial(c.ctx, state.upstream.Addr)
+		rc, err := c.proxy.dial(c.ctx, state.upstream)
 		if err == nil {
-			rc.row = state.upstream
 			c.proxy.forgetFailedDials(rc.row)
 			return rc, nil
 		}
@@ -144,14 +143,14 @@ func (c *clientConn) copyBothWays(rc *upstreamConn) {
 
 	var upload sync.WaitGroup
 	upload.Go(func() {
-		if _, err := io.Copy(rc.TCPConn, client); err != nil {
+		if _, err := io.Copy(rc.Conn, client); err != nil {
 			rc.SetDeadline(longAgo) // fails only on a closed connection, like the calls below
 			return
 		}
 		rc.CloseWrite()
 	})
 
-	if _, err := io.Copy(client, rc.TCPConn); err != nil {
+	if _, err := io.Copy(client, rc.Conn); err != nil {
 		client.SetDeadline(longAgo)
 	} else {
 		client.CloseWrite()

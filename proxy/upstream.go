@@ -27,8 +27,6 @@ type upstream struct {
 	health  sharedProbe[healthResult]
 	port    sharedProbe[bool]
 	listens atomic.Bool // see isNotListening
-	// exchanges has the requests of the net/http path, if the service has a readiness check.
-	exchanges sync.Map
 
 	late    atomic.Pointer[atomic.Int64] // see headerWait
 	history attemptHistory               // of all requests

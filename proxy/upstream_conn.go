@@ -15,16 +15,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// upstreamConn is a connection to a row.
+// upstreamConn is the back end of an attempt: a connection to a row, or a stream if the row uses HTTP/2.
 type upstreamConn struct {
-	*net.TCPConn
-	raw         syscall.RawConn
-	row         *upstream   // the row that it leads to
-	idleSince   int64       // in registry milliseconds
-	expiresAt   int64       // when the row may close it, in registry milliseconds; 0 if unknown
-	fresh       bool        // it has not carried a response yet
-	singleUse   bool        // the row has sent something malformed, or has asked to close it
-	unreachable atomic.Bool // sent data did not reach the row's host
+	net.Conn
+	raw         syscall.RawConn // nil unless Conn is a socket
+	stream      *http2Upstream  // nil unless Conn is a stream
+	row         *upstream       // the row that it leads to
+	idleSince   int64           // in registry milliseconds
+	expiresAt   int64           // when the row may close it, in registry milliseconds; 0 if unknown
+	fresh       bool            // it has not carried a response yet
+	singleUse   bool            // it carries no further request
+	unreachable atomic.Bool     // sent data did not reach the row's host
 
 	// State of the current round trip.
 	out, in     []byte
@@ -63,20 +64,40 @@ func (p *Proxy) dialError(ctx context.Context, network string, err error) error 
 
 var errDialTimeout = errors.New("connection attempt timed out")
 
-func (p *Proxy) dial(ctx context.Context, addr string) (*upstreamConn, error) {
-	c, err := p.connect(ctx, "tcp", addr)
+// dial opens a connection to u.
+func (p *Proxy) dial(ctx context.Context, u *upstream) (*upstreamConn, error) {
+	c, err := p.connect(ctx, "tcp", u.Addr)
 	if err != nil {
 		return nil, fmt.Errorf("connect to container: %w", err)
 	}
-	tcp := c.(*net.TCPConn)
-	raw, err := tcp.SyscallConn()
-	if err != nil {
-		tcp.Close()
-		return nil, fmt.Errorf("connect to container: %w", err)
-	}
-	rc := &upstreamConn{TCPConn: tcp, raw: raw, fresh: true}
+
+	rc := &upstreamConn{Conn: c, raw: rawSocket(c), row: u, fresh: true}
 	rc.onReadable = rc.pollRoundTrip
 	return rc, nil
+}
+
+// openUpstream returns a new back end for a request to u.
+func (p *Proxy) openUpstream(ctx context.Context, u *upstream) (*upstreamConn, error) {
+	if u.HTTP2 {
+		return p.newHTTP2Upstream(u), nil
+	}
+	return p.dial(ctx, u)
+}
+
+// CloseWrite half-closes a socket.
+func (c *upstreamConn) CloseWrite() error {
+	if tcp, ok := c.Conn.(*net.TCPConn); ok {
+		return tcp.CloseWrite()
+	}
+	return errors.ErrUnsupported
+}
+
+// SetLinger is that of net.TCPConn.
+func (c *upstreamConn) SetLinger(seconds int) error {
+	if tcp, ok := c.Conn.(*net.TCPConn); ok {
+		return tcp.SetLinger(seconds)
+	}
+	return errors.ErrUnsupported
 }
 
 // roundTrip sends out and reads the first bytes of the response into in. It first checks that
@@ -91,7 +112,10 @@ func (c *upstreamConn) roundTrip(out, in []byte) (n int, err error) {
 	c.err = nil
 	c.requestSent = false
 
-	err = c.raw.Read(c.onReadable)
+	err = syscall.EAGAIN
+	if c.raw != nil {
+		err = c.raw.Read(c.onReadable)
+	}
 	if err == nil {
 		err = c.err
 	}
@@ -100,7 +124,7 @@ func (c *upstreamConn) roundTrip(out, in []byte) (n int, err error) {
 	c.in = nil
 	c.err = nil
 
-	if err == syscall.EAGAIN { // the send buffer is full, so fall back to blocking calls
+	if err == syscall.EAGAIN { // there is no socket, or its send buffer is full, so fall back to blocking calls
 		m, werr := c.Write(out[c.wrote:])
 		c.wrote += m
 		if werr != nil {
@@ -174,7 +198,7 @@ func sendStalled(i *unix.TCPInfo) bool {
 }
 
 // isClean reports whether nothing is waiting to be read, so that the connection can be reused.
-func (c *upstreamConn) isClean() bool { return nothingToRead(c.raw) }
+func (c *upstreamConn) isClean() bool { return c.raw == nil || nothingToRead(c.raw) }
 
 // nothingToRead reports whether a socket has no pending data, EOF or error.
 func nothingToRead(raw syscall.RawConn) bool {
@@ -318,29 +342,4 @@ func (p *idlePool) expire(cutoff int64) {
 	for _, c := range old {
 		c.Close()
 	}
-}
-
-// One connection carries all requests to a row that uses HTTP/2, so the proxy must notice when it is dead.
-
-const (
-	// upstreamPingInterval is how long such a connection may be silent before it is pinged. gRPC servers close
-	// a connection whose client pings more often than every five minutes.
-	upstreamPingInterval = 6 * time.Minute
-	// http2AckTimeout is how long data, a TCP keep-alive probe or a ping may go unacknowledged.
-	http2AckTimeout = 30 * time.Second
-)
-
-// connectHTTP2 is like connect, and lets the kernel end the connection if the row's host is lost.
-func (p *Proxy) connectHTTP2(ctx context.Context, network, addr string) (net.Conn, error) {
-	conn, err := p.connect(ctx, network, addr)
-	if err != nil {
-		return nil, err
-	}
-
-	if raw := rawSocket(conn); raw != nil {
-		raw.Control(func(fd uintptr) { // fails only on a closed connection, like the call below
-			unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(http2AckTimeout.Milliseconds()))
-		})
-	}
-	return conn, nil
 }

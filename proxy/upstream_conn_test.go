@@ -57,7 +57,7 @@ func TestUnacknowledgedRequestIsRetried(t *testing.T) {
 	table := actsTable(1, Row{Number: 1, Generation: 1, Node: "n2", Addr: addr, Direct: true}, startBackend(t, 2, nil))
 	table.Services[0].Timeout = time.Hour
 	p := startProxy(t, "n1", &turnCounter{}, table)
-	idle, err := p.dial(t.Context(), addr)
+	idle, err := p.dial(t.Context(), &upstream{Row: Row{Addr: addr}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -122,7 +122,7 @@ func TestAckTimeoutIgnoresSlowReader(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { l.Close() })
-		c, err := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{}).dial(t.Context(), l.Addr().String())
+		c, err := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, &suspectRecorder{}).dial(t.Context(), &upstream{Row: Row{Addr: l.Addr().String()}})
 		if err != nil {
 			t.Fatal(err)
 		}

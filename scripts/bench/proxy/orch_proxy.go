@@ -71,7 +71,7 @@ func runProxy(ctx context.Context, o options) error {
 		s.Rows = append(s.Rows, proxy.Row{Number: i + 1, Generation: 1, Node: "n1", Addr: a, Direct: true})
 	}
 	c := &fakeLeader{}
-	p := proxy.New(proxy.Config{Node: "n1", NetHTTP: o.nethttp}, c, c)
+	p := proxy.New(proxy.Config{Node: "n1"}, c, c)
 	p.SetTable(proxy.Table{Index: 1, BatchTurns: true, Services: []proxy.Service{s}})
 	return p.Run(ctx, l, secure)
 }
