@@ -81,7 +81,7 @@ func (c *clientConn) admitConnection(s *service) bool {
 	}
 
 	p.metrics.countLimit(refusal.limit)
-	p.recordRefusal(refusal, RecordedRequest{Service: s.Name, Method: methodTCP})
+	p.recordRefusal(refusal, RecordedRequest{Service: s.Name, Method: methodTCP, Client: c.peer.addr})
 	return false
 }
 

@@ -41,7 +41,7 @@ func (p *Proxy) recordRequest(state *requestState, code int, method, target, pee
 		stats, number = state.servedBy.stats, state.servedBy.Number
 	}
 	stats.record(code, took)
-	p.recordOutcome(state, &stats.outcomes, code, method, target, took)
+	p.recordOutcome(state, &stats.outcomes, RecordedRequest{Method: method, Target: target, ID: id, Status: code}, took)
 	state.countSender(took)
 
 	if p.cfg.AccessLog <= 0 || p.requestCount.Add(1)%uint64(p.cfg.AccessLog) != 0 {

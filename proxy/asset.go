@@ -280,7 +280,7 @@ func (c *clientConn) exchangeHeaders(rc *upstreamConn) (err error) {
 			return errResponseUpgrade
 		}
 		if bufs.resp.code >= http.StatusOK {
-			bufs.dropExcess()
+			c.dropExcess(rc)
 			return nil
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"net"
 	"os"
 	"runtime/debug"
@@ -182,11 +183,11 @@ func (c *clientConn) recoverConn() {
 	}
 }
 
-// recoverRequest is like recoverConn, for a request's helper goroutines. It closes the upstream
-// connection, which fails the request.
-func (c *clientConn) recoverRequest(rc *upstreamConn) {
+// recoverRequest is like recoverConn, for a request's helper goroutines. It closes conn, which
+// fails the request.
+func (c *clientConn) recoverRequest(conn io.Closer) {
 	if r := recover(); r != nil {
-		rc.Close()
+		conn.Close()
 		c.interrupt()
 		c.proxy.cfg.Logger.Error("panic while serving request", "reason", r, "stack", string(debug.Stack()))
 	}

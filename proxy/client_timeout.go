@@ -41,6 +41,7 @@ type connTimer struct {
 	mu            sync.Mutex    // held while other goroutines set socket deadlines
 	aborted       bool          // the drain has ended, so timeouts can no longer be cleared; guarded by mu
 	upstreamConn  *upstreamConn // also interrupted on timeout; guarded by mu
+	sweepsToSpool int           // see noteBlocked; 0 if the response is not to be spooled; guarded by mu
 	target        *targetConn   // closed when its container is unready; guarded by mu
 }
 
@@ -101,6 +102,13 @@ func (c *clientConn) clearTimeout() {
 	c.conn.SetDeadline(time.Time{}) // fails only on a closed connection, as the next operation will
 }
 
+// removeTimeout is like clearTimeout, but cheap unless the timeout has expired.
+func (c *clientConn) removeTimeout() {
+	if !c.setTimeout(0) {
+		c.clearTimeout()
+	}
+}
+
 // clearInterrupt resets the socket deadline after an interrupt that was not a timeout.
 func (c *clientConn) clearInterrupt() {
 	c.mu.Lock()
@@ -116,6 +124,7 @@ func (c *clientConn) attachUpstream(rc *upstreamConn) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.upstreamConn = rc
+	c.sweepsToSpool = 0
 	interrupted := c.deadline.Load() == overdue || c.clientGone.Load()
 	if interrupted && rc != nil {
 		rc.SetDeadline(longAgo) // fails only on a closed connection
@@ -130,8 +139,11 @@ var longAgo = time.Unix(1, 0)
 // while the upstream is silent.
 func (c *clientConn) checkTimeouts(now int64) {
 	due := c.deadline.Load()
-	if due > 0 && c.silentSince.Load() == writingToClient && c.extendIfReading(due, now) {
-		return
+	if due > 0 && c.silentSince.Load() == writingToClient {
+		c.noteBlocked()
+		if c.extendIfReading(due, now) {
+			return
+		}
 	}
 
 	if due > 0 && due <= now {

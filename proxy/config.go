@@ -62,8 +62,8 @@ type Config struct {
 	abandonAfter time.Duration
 	// lateAfter is how long a request waits for its response header before it counts as late.
 	lateAfter time.Duration
-	// uploadMemory is how many bytes the waiting HTTP/2 uploads may hold.
-	uploadMemory int
+	// bufferMemory and bufferDisk are the node's budget in bytes; see spool_budget.go.
+	bufferMemory, bufferDisk int64
 	// SpoolDir is on the disk for the bodies of Service.Buffer that do not fit in memory. Their files have no
 	// names. If it is empty, those bodies stream.
 	SpoolDir string
@@ -157,7 +157,8 @@ func (c Config) withDefaults() Config {
 	duration(&c.HalfCloseTimeout, 10*time.Second)
 	duration(&c.abandonAfter, 9800*time.Millisecond) // a client's timeout of 10 s starts before its request arrives
 	duration(&c.lateAfter, 100*time.Millisecond)
-	number(&c.uploadMemory, defaultUploadMemory)
+	c.bufferMemory = cmp.Or(c.bufferMemory, defaultBufferMemory)
+	c.bufferDisk = cmp.Or(c.bufferDisk, defaultBufferDisk)
 	number(&c.MinBodyRate, 256)
 	duration(&c.MinBodyAfter, 30*time.Second)
 	number(&c.MaxInFlight, 1024)

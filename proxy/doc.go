@@ -17,10 +17,12 @@
 //     handles the frames, and http2_*.go turn each stream into a connection with one request.
 //  2. http1_*.go parse the request, and reject what two servers might read differently.
 //  3. route.go selects the service in the table (table*.go), and access.go checks its rules.
+//     spool_request.go reads the body, so that a slow client occupies no row.
 //  4. The package turns hands out a turn, which selects the row.
 //  5. row_choice.go claims a slot on it, or on another row for the reasons in the other row_*.go.
 //     If there is none, the request waits (row_wait.go).
 //  6. forward*.go send the request on a connection of upstream_*.go, and copy the response.
+//     spool_response.go takes a response that a slow client keeps waiting.
 //  7. After a failure, retry.go decides whether to try another row, and error_*.go what the client gets.
 //     During an update, asset.go looks for a missing static file on the other build.
 //  8. stats*.go and access_log.go record the request.

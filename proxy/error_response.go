@@ -70,6 +70,10 @@ var (
 		message: "this node is out of resources for connections to containers; try again in a moment",
 		reason:  "the node is out of file descriptors or ports (ulimit -n)",
 	}
+	errServiceStopped = &localResponse{
+		status: errNoUpstream.status, message: errNoUpstream.message, limit: limitHold,
+		reason: "the service is stopped (orchctl start)",
+	}
 	errNoService = &localResponse{
 		status:  http.StatusNotFound,
 		message: "no service has a route for this path",

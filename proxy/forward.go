@@ -35,10 +35,7 @@ func (c *clientConn) serveRequest() {
 	c.recheckAt.Store(0)
 	c.silentSince.Store(0)
 	c.phase = phaseForwarding
-
-	if !c.setTimeout(0) { // the previous phase timed out, but a request that has arrived gets its own timeouts
-		c.clearTimeout()
-	}
+	c.removeTimeout() // a request that has arrived gets its own timeouts
 
 	if !bufs.hasWholeBody() {
 		bufs.pump = newBodyPump(c)
@@ -68,8 +65,11 @@ func (c *clientConn) admitAndForward() (code int, err error) {
 	}
 
 	r.stripLen = encodedPrefixLen(r.target, state.stripLen)
-	if bufs.pump != nil {
-		bufs.pump.begin(state)
+	if pump := bufs.pump; pump != nil {
+		defer pump.releaseHeld()
+		if err := pump.begin(state); err != nil {
+			return 0, err
+		}
 	}
 	return c.forwardWithRetries()
 }
@@ -169,7 +169,7 @@ func (c *clientConn) attempt(u *upstream) attemptResult {
 			}
 		}
 
-		reused := !rc.fresh
+		reused, idleMillis := !rc.fresh, c.proxy.clients.now.Load()-rc.idleSince
 		rc.singleUse = rc.singleUse || c.bufs.req.singleUse
 		c.attachUpstream(rc)
 		if state := &c.bufs.state; !u.HTTP2 || !state.isGRPC() || !state.mayStaySilent() {
@@ -183,35 +183,45 @@ func (c *clientConn) attempt(u *upstream) attemptResult {
 			result.sent = sent
 		}
 
-		// The row may have just closed the idle connection. That says nothing about its health, so
-		// try a new connection.
-		if reused && noResponse && c.bufs.pump.isReplayable() && mayResendOnNewConn(c.bufs.req.method, result.err) {
-			if !errors.Is(result.err, errStaleConn) { // the row may have received the request
-				c.proxy.metrics.retries.Add(1)
-			}
-			continue
+		if !reused || !noResponse {
+			return result
 		}
 
-		return result
+		// The row may have just closed the idle connection. That says nothing about its health, so
+		// try a new connection.
+		c.noteFailedReuse(rc, result.err, idleMillis)
+		if !c.bufs.pump.isReplayable() || !mayResendOnNewConn(c.bufs.req.method, result.err) {
+			return result
+		}
+		if !errors.Is(result.err, errStaleConn) { // the row may have received the request
+			c.proxy.metrics.retries.Add(1)
+		}
 	}
 }
 
 // prepareAttempt writes the request for u to bufs.out, and returns an idle connection for it, or nil. A request
 // that cannot be retried only reuses a connection that has been idle for at most safeIdleMillis.
 func (c *clientConn) prepareAttempt(u *upstream) *upstreamConn {
-	bufs := c.bufs
-	bufs.req.singleUse = bufs.state.needsOwnConn()
+	bufs, now := c.bufs, c.proxy.clients.now.Load()
+	u.reuse.countRequest(now)
+	keepsConns := bufs.state.service.keepsConns(u, now)
+
+	// Many servers send a body after HEAD, which may come late and be taken for the next response.
+	bufs.req.singleUse = !keepsConns || bufs.req.method == "HEAD"
 	bufs.out = append(bufs.req.append(bufs.out[:0], &c.peer), bufs.body...)
+	if !keepsConns {
+		return nil
+	}
 
 	recentOnly := !isIdempotent(bufs.req.method) || bufs.state.delivered
-	return u.idle.get(c.proxy.clients.now.Load(), recentOnly)
+	return u.idle.get(now, recentOnly)
 }
 
 // keepOrClose returns the connection of a complete response to the idle pool, or closes it.
 func (c *clientConn) keepOrClose(rc *upstreamConn, resp *response) {
 	rc.markIdle(c.proxy.clients.now.Load(), resp.keepAliveSeconds)
 	if rc.singleUse || !resp.reusable() || !rc.row.idle.put(rc) {
-		rc.Close()
+		rc.closeWithReset()
 	}
 }
 
@@ -233,9 +243,7 @@ func (c *clientConn) forward(rc *upstreamConn) (result attemptResult, noResponse
 		c.setTimeout(bufs.state.responseTimeout())
 		c.awaitHeader()
 		n, err = rc.roundTrip(bufs.out, bufs.respIn)
-	} else if !rc.fresh && !rc.isClean() {
-		err = errStaleConn
-	} else if rc.wrote, err = c.sendHeader(rc); err == nil {
+	} else if err = c.sendHeader(rc); err == nil {
 		pump.start(rc)
 		n, err = rc.Read(bufs.respIn)
 	}
@@ -267,9 +275,17 @@ func (c *clientConn) awaitHeader() {
 }
 
 // sendHeader sends the header of a request whose body is streamed.
-func (c *clientConn) sendHeader(rc *upstreamConn) (int, error) {
+func (c *clientConn) sendHeader(rc *upstreamConn) (err error) {
+	if !rc.fresh && rc.raw != nil {
+		rc.raw.Control(func(fd uintptr) { err = checkIdle(fd) }) // if it fails, so will the write
+	}
+	if err != nil {
+		return err
+	}
+
 	c.setTimeout(c.proxy.cfg.BodyTimeout)
-	return rc.Write(c.bufs.out)
+	rc.wrote, err = rc.Write(c.bufs.out)
+	return err
 }
 
 // upstreamError translates an error on the upstream connection.

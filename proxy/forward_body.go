@@ -13,6 +13,8 @@ type bodyPump struct {
 	requestBody
 	rc         *upstreamConn
 	rowTimeout time.Duration // the row's time to accept more of the body
+	held       *spool        // nil unless readAhead has read some of the body
+	holdsAll   bool
 	chunk      []byte        // buffer for the framing
 	done       chan struct{} // nil until it is started
 	err        error         // set before done is closed
@@ -26,13 +28,17 @@ func newBodyPump(c *clientConn) *bodyPump {
 }
 
 // begin is called when the request has been admitted.
-func (p *bodyPump) begin(state *requestState) {
+func (p *bodyPump) begin(state *requestState) error {
 	p.maxBody = state.service.MaxBody
 	state.upload = &p.clock
+	if !p.c.mayReadAhead() {
+		return nil
+	}
+	return p.readAhead()
 }
 
 // isReplayable reports whether another attempt could send the whole body.
-func (p *bodyPump) isReplayable() bool { return p == nil || p.done == nil }
+func (p *bodyPump) isReplayable() bool { return p == nil || p.done == nil || p.holdsAll }
 
 // fullyRead reports whether the whole body has been read.
 func (p *bodyPump) fullyRead() bool { return p == nil || p.consumed.Load() }
@@ -51,6 +57,7 @@ func (p *bodyPump) start(rc *upstreamConn) {
 	}
 
 	p.rc = rc
+	p.stopping.Store(false)
 	p.done = make(chan struct{})
 	p.awaitClient()
 	go p.run()
@@ -77,11 +84,19 @@ func (p *bodyPump) awaitRow() {
 	}
 }
 
-// markResponded stops the pump from changing the connection's timeout.
+// markResponded stops the pump from changing the connection's timeout. It frees a body that has been sent,
+// because the response may last long.
 func (p *bodyPump) markResponded() {
 	if p == nil {
 		return
 	}
+
+	select {
+	case <-p.done:
+		p.releaseHeld()
+	default:
+	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.responded = true
@@ -165,6 +180,12 @@ func (p *bodyPump) run() {
 func (p *bodyPump) sendBody() error {
 	buf := p.c.proxy.copyBufs.Get().(*[copySize]byte)
 	defer p.c.proxy.copyBufs.Put(buf)
+
+	if p.held != nil {
+		if ended, err := p.sendHeld(buf[:]); err != nil || ended {
+			return err
+		}
+	}
 
 	for !p.consumed.Load() {
 		if pipe := p.pipeForRest(); pipe != nil {

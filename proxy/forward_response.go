@@ -12,7 +12,7 @@ func (c *clientConn) readResponseHeader(rc *upstreamConn) error {
 	scan := 0
 	for {
 		if scan == 0 && bufs.skipEmptyLines() {
-			rc.singleUse = true
+			c.noteStrayBytes(rc)
 		}
 
 		buffered := bufs.respIn[bufs.respR:bufs.respW]
@@ -86,7 +86,7 @@ func (c *clientConn) handleResponse(rc *upstreamConn) attemptResult {
 		return c.tunnel(rc)
 	}
 
-	bufs.dropExcess()
+	c.dropExcess(rc)
 	rc = c.retryMissingAsset(rc)
 
 	state.countResponse(rc.row, resp.code)
@@ -130,6 +130,16 @@ func (c *clientConn) readFinalHeader(rc *upstreamConn) error {
 	}
 }
 
+// dropExcess discards what the row has sent beyond the end of a response of known length.
+func (c *clientConn) dropExcess(rc *upstreamConn) {
+	bufs := c.bufs
+	declared := bufs.resp.bodyLength(bufs.req.method)
+	if declared >= 0 && int64(bufs.respW-bufs.respR) > declared {
+		bufs.respW = bufs.respR + int(declared)
+		c.noteStrayBytes(rc)
+	}
+}
+
 // abortAttempt ends an attempt whose response the client has not started to receive.
 func (c *clientConn) abortAttempt(rc *upstreamConn, err error) attemptResult {
 	if e := c.bufs.pump.stop(rc); e != nil {
@@ -143,13 +153,15 @@ func (c *clientConn) abortAttempt(rc *upstreamConn, err error) attemptResult {
 func (c *clientConn) relayResponse(rc *upstreamConn) {
 	bufs, pump := c.bufs, c.bufs.pump
 	pump.markResponded()
-	if bufs.req.stripLen > 0 {
-		bufs.restoreLocation()
-	}
+	bufs.editLocation()
 
 	e := bufs.negotiateCompression()
 	defer c.proxy.encoders.release(e)
 
+	complete := false
+	defer func() { c.releaseConn(rc, complete) }() // also after a panic, so that no spool keeps its budget
+
+	c.offerSpooling(rc)
 	c.awaitClient()
 	bufs.responseChunks.resetForResponse()
 	err := c.frontEnd().writeResponse(rc, e)
@@ -160,19 +172,28 @@ func (c *clientConn) relayResponse(rc *upstreamConn) {
 		c.noteResponseError(err, uploadErr)
 		c.frontEnd().cutResponse(err)
 	}
+	complete = err == nil && pump.sentAll()
+}
 
-	if !c.attachUpstream(nil) || err != nil || !pump.sentAll() {
+// releaseConn detaches the connection of a response, and keeps it if it can carry another request.
+func (c *clientConn) releaseConn(rc *upstreamConn, complete bool) {
+	bufs := c.bufs
+	interrupted := !c.attachUpstream(nil)
+	if rc.spool != nil {
+		rc.singleUse = true // the spool is still reading from it
+		defer rc.spool.close()
+	}
+	if interrupted || !complete {
 		rc.Close()
 		return
 	}
-	rc.singleUse = rc.singleUse || !bufs.endedCleanly()
-	c.keepOrClose(rc, &bufs.resp)
-}
 
-// endedCleanly reports whether the row has sent a well-formed response with a definite end, and nothing else.
-func (b *requestBuffers) endedCleanly() bool {
-	delimited := b.resp.hasNoBody(b.req.method) || !b.resp.endsAtEOF()
-	return delimited && b.respR == b.respW && !b.responseChunks.malformed
+	if bufs.respR < bufs.respW {
+		c.noteStrayBytes(rc)
+	}
+	endedAtEOF := bufs.resp.endsAtEOF() && !bufs.resp.hasNoBody(bufs.req.method)
+	rc.singleUse = rc.singleUse || endedAtEOF || bufs.responseChunks.malformed
+	c.keepOrClose(rc, &bufs.resp)
 }
 
 // noteResponseError counts the limit, if any, that has ended a response early, and records the reason.
@@ -206,7 +227,7 @@ func (c *clientConn) readMore(rc *upstreamConn) error {
 	bufs := c.bufs
 	c.awaitUpstream()
 	for {
-		n, err := rc.Read(bufs.respIn[bufs.respW:])
+		n, err := rc.readBody(bufs.respIn[bufs.respW:])
 		bufs.respW += n
 		if n > 0 {
 			c.awaitClient()

@@ -77,7 +77,7 @@ func (c *clientConn) copyDecoded(rc *upstreamConn, w bodyWriter, e *encoder) err
 
 		if e == nil {
 			err = w.Flush()
-		} else if rc.isClean() { // each flush makes the compression worse
+		} else if rc.raw == nil || nothingToRead(rc.raw) { // each flush makes the compression worse
 			err = errors.Join(e.Flush(), w.Flush())
 		}
 		if err != nil {

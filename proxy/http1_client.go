@@ -79,10 +79,8 @@ func (c http1Client) copyFixedLength(rc *upstreamConn, left int64) error {
 	}
 
 	if c.raw != nil && rc.raw != nil && left >= spliceThreshold {
-		s := c.proxy.pipes.get()
-		if s != nil {
-			defer c.proxy.pipes.put(s)
-			return c.spliceResponse(s, rc, left)
+		if err := c.spliceResponse(rc, &left); err != nil {
+			return err
 		}
 	}
 
@@ -93,7 +91,7 @@ func (c http1Client) copyFixedLength(rc *upstreamConn, left int64) error {
 		}
 		if int64(bufs.respW) > left {
 			bufs.respW = int(left)
-			rc.singleUse = true
+			c.noteStrayBytes(rc)
 		}
 
 		left -= int64(bufs.respW)
@@ -106,23 +104,31 @@ func (c http1Client) copyFixedLength(rc *upstreamConn, left int64) error {
 	return nil
 }
 
-// spliceResponse moves the rest of a body from the upstream to the client with splice(2).
-func (c http1Client) spliceResponse(s *splicePipe, rc *upstreamConn, left int64) error {
-	s.onProgress = c.awaitClient // a slow client is not an idle one
-	for left > 0 {
+// spliceResponse moves a body from the upstream to the client with splice(2). It leaves bytes to be copied if
+// there is no pipe, or once the body is spooled.
+func (c http1Client) spliceResponse(rc *upstreamConn, left *int64) error {
+	pipe := c.proxy.pipes.get()
+	if pipe == nil {
+		return nil
+	}
+	defer c.proxy.pipes.put(pipe)
+
+	pipe.onProgress = c.awaitClient // a slow client is not an idle one
+	for *left > 0 {
 		c.awaitUpstream()
-		n, err := s.fillFrom(rc.raw, left)
-		if err != nil {
+		n, spooled, err := rc.spliceBody(pipe, *left)
+		if err != nil || spooled {
 			return c.upstreamError(err)
 		}
 		if n == 0 {
 			return io.ErrUnexpectedEOF
 		}
+
 		c.awaitClient()
-		if s.drainTo(c.raw) != nil {
+		if pipe.drainTo(c.raw) != nil {
 			return errClientGone
 		}
-		left -= int64(n)
+		*left -= int64(n)
 	}
 	return nil
 }

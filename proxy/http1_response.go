@@ -235,12 +235,3 @@ func mentionsFraming(field []byte) bool {
 	}
 	return false
 }
-
-// dropExcess discards what the row has sent beyond the end of a response of known length.
-func (b *requestBuffers) dropExcess() {
-	declared := b.resp.bodyLength(b.req.method)
-	if declared >= 0 && int64(b.respW-b.respR) > declared {
-		b.respW = b.respR + int(declared)
-		b.resp.connClose = true
-	}
-}

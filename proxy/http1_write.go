@@ -86,7 +86,9 @@ func (r *request) append(b []byte, peer *peerInfo) []byte {
 	switch {
 	case r.wantsUpgrade():
 		b = r.appendUpgrade(b)
-	case r.singleUse: // without TE, because Puma and gunicorn do not find "close" in a list
+	case r.singleUse && r.trailers: // Puma and gunicorn do not find "close" in a list, but the proxy closes too
+		b = append(b, "Connection: TE, close\r\nTE: trailers\r\n"...)
+	case r.singleUse:
 		b = append(b, "Connection: close\r\n"...)
 	case r.trailers:
 		b = append(b, "Connection: TE\r\nTE: trailers\r\n"...)

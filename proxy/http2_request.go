@@ -24,6 +24,7 @@ func (s *http2Stream) parseRequest() error {
 
 	r := &bufs.req
 	r.http2 = true
+	r.expect = false // net/http sends 100 Continue at the first read
 	switch {
 	case s.in.Method != r.method: // it contains a space
 		return errRequestLine

@@ -10,7 +10,7 @@ import (
 )
 
 // net/http buffers an HTTP/2 request body that nobody reads, up to the stream's flow control window. That happens
-// while a request waits for a row, and while a row is slow to read. This file bounds that memory for the whole node.
+// while a request waits for a row, and while a row is slow to read. This file charges that memory to the node's budget.
 
 const (
 	maxHTTP2Streams   = 250
@@ -18,8 +18,6 @@ const (
 	// http2ConnWindow has room for all streams. Otherwise waiting uploads could block the upload that they wait for.
 	http2ConnWindow = maxHTTP2Streams * http2StreamWindow
 
-	// defaultUploadMemory is what all waiting uploads of a node may hold.
-	defaultUploadMemory = 64 << 20
 	// smallUpload is the size up to which a body does not count, because it costs no more than its request.
 	smallUpload = 16 << 10
 	// uploadWaitsAfter is how long a body must be left unread to count. An upload that flows is never refused.
@@ -29,7 +27,7 @@ const (
 var errUploadMemory = &localResponse{
 	status: http.StatusServiceUnavailable, limit: limitQueue,
 	message: "too many uploads are waiting on this node; try again in a moment",
-	reason:  "the HTTP/2 uploads that wait for a container have filled the node's 64 MiB",
+	reason:  "the HTTP/2 uploads that wait for a container have filled the node's 192 MiB for buffers",
 }
 
 // meteredUpload is a request body that reserves memory while it waits, and ends its request if there is none.
@@ -119,8 +117,7 @@ func (u *meteredUpload) reserve() bool {
 		size = min(size, u.in.ContentLength)
 	}
 
-	if u.proxy.uploadMemory.Add(size) > int64(u.proxy.cfg.uploadMemory) {
-		u.proxy.uploadMemory.Add(-size)
+	if !u.proxy.bufferMemory.reserve(size, u.proxy.cfg.bufferMemory) {
 		return false
 	}
 	u.reserved = size
@@ -129,7 +126,7 @@ func (u *meteredUpload) reserve() bool {
 
 func (u *meteredUpload) release() {
 	if u.reserved > 0 {
-		u.proxy.uploadMemory.Add(-u.reserved)
+		u.proxy.bufferMemory.release(u.reserved)
 		u.reserved = 0
 	}
 }

@@ -37,7 +37,7 @@ func startUploadSite(t *testing.T, pp protocolPair, handler http.HandlerFunc) *u
 
 	paused := withExpected(untimedTable())
 	paused.Services[0].MaxBody = 0
-	s.optionClient = pp.start(t, Config{uploadMemory: roomForUploads * http2StreamWindow, PlannedHold: time.Hour}, paused)
+	s.optionClient = pp.start(t, Config{bufferMemory: roomForUploads * http2StreamWindow, PlannedHold: time.Hour}, paused)
 	return s
 }
 
@@ -85,7 +85,7 @@ func (s *uploadSite) wantResults(count int, want string) {
 func (s *uploadSite) wantReserved(windows int64) {
 	s.t.Helper()
 	testutil.WaitFor(s.t, "the memory is accounted for", func() bool {
-		return s.proxy.uploadMemory.Load() == windows*http2StreamWindow
+		return s.proxy.bufferMemory.used.Load() == windows*http2StreamWindow
 	})
 }
 
@@ -115,7 +115,7 @@ func TestSmallBodiesWaitAlthoughTheMemoryIsFull(t *testing.T) {
 				t.Errorf("the container got %d bytes, %v; want %d", n, err, smallUpload)
 			}
 		})
-		s.proxy.uploadMemory.Store(roomForUploads * http2StreamWindow)
+		s.proxy.bufferMemory.used.Store(roomForUploads * http2StreamWindow)
 
 		s.upload(bytes.NewReader(make([]byte, smallUpload)))
 		s.upload(io.MultiReader(bytes.NewReader(make([]byte, smallUpload))))

@@ -175,13 +175,14 @@ const (
 	limitPlannedHold
 	limitStreams
 	limitDeny
+	limitBuffer
 	numLimits
 )
 
 var limitNames = [numLimits]string{
 	"", "connections", "in_flight", "queue", "hold", "head", "fields", "target", "body", "head_time", "body_time",
 	"idle_time", "answer_time", "quiet_time", "gone_time", "dial_time", "retries", "allow", "basic_auth",
-	"password_queue", "rate_limit", "compress", "planned_hold", "streams", "deny",
+	"password_queue", "rate_limit", "compress", "planned_hold", "streams", "deny", "buffer",
 }
 
 // countLimit records that a limit was hit.

@@ -48,9 +48,10 @@ type Proxy struct {
 	prepared        preparedConns
 	relays          relayWatcher
 	portCalls       portCalls
-	plannedWaiters  atomic.Int64    // of all services
-	heldSYNs        atomic.Int64    // connection attempts that may wait as planned
-	uploadMemory    atomic.Int64    // bytes that waiting HTTP/2 uploads have reserved
+	plannedWaiters  atomic.Int64 // of all services
+	heldSYNs        atomic.Int64 // connection attempts that may wait as planned
+	bufferMemory    budget       // of spools and of waiting HTTP/2 uploads
+	bufferDisk      budget
 	relayCtx        context.Context // done when the streams of other nodes must end
 	abortRelays     context.CancelFunc
 

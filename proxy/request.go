@@ -109,10 +109,6 @@ func (rs *requestState) findService(r *routingTable) *service {
 	return r.match(rs.host, rs.path)
 }
 
-// needsOwnConn reports whether the connection to the row must end with this request. Many servers send a body
-// after HEAD, which may come late and be taken for the next response.
-func (rs *requestState) needsOwnConn() bool { return rs.service.NoKeepAlive || rs.method == "HEAD" }
-
 // responseTimeout returns how long the current row has to start its response, or 0 for no limit.
 // All attempts and waits of a request share one deadline.
 func (rs *requestState) responseTimeout() time.Duration {

@@ -56,6 +56,16 @@ func (c *uploadClock) waited() time.Duration {
 	return c.total + time.Since(c.readStarted)
 }
 
+// silentFor returns how long the client has been waited for since its last byte.
+func (c *uploadClock) silentFor() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.readStarted.IsZero() {
+		return c.silence
+	}
+	return c.silence + time.Since(c.readStarted)
+}
+
 // bodyEndedAt returns when the client had sent its whole request, and false if it has not.
 func (rs *requestState) bodyEndedAt() (time.Time, bool) {
 	c := rs.upload
@@ -85,8 +95,11 @@ func (rs *requestState) isUploadStalled() bool {
 	if waited < max(minUploadStall, time.Since(rs.start)/2) {
 		return false
 	}
+	if c.silentFor() >= minUploadStall {
+		return true
+	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	currentRead := waited - c.total
-	return c.silence+currentRead >= minUploadStall || float64(c.bytes) < minUploadRate*waited.Seconds()
+	return float64(c.bytes) < minUploadRate*waited.Seconds()
 }

@@ -100,12 +100,3 @@ func (rs *requestState) restorePrefix(location, target string) string {
 
 	return origin + target[:encodedPrefixLen(target, rs.stripLen)] + rest
 }
-
-// restoreLocation applies restorePrefix to the parsed response.
-func (b *requestBuffers) restoreLocation() {
-	for i := range b.resp.fields {
-		if f := &b.resp.fields[i]; equalFold(f.name, "location") {
-			f.value = []byte(b.state.restorePrefix(unsafeString(f.value), unsafeString(b.req.target)))
-		}
-	}
-}

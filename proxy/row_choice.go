@@ -237,7 +237,7 @@ func (rs *requestState) beginAttempt() {
 	rs.tried = append(rs.tried, rs.upstream)
 	rs.holdsLimit = rs.maxInFlight() != unlimited
 	if rs.service.CountBuilds {
-		rs.attemptStart = time.Now()
+		rs.attemptStart = time.Now().Add(-rs.upload.waited()) // countAttempt subtracts the whole wait for the client
 	}
 }
 

@@ -164,7 +164,7 @@ func (p *Proxy) healthTransportFor(s *service, u *upstream) *http.Transport {
 	switch {
 	case u.HTTP2:
 		return p.h2cTransport
-	case s.NoKeepAlive:
+	case !s.keepsConns(u, p.clients.now.Load()):
 		return p.freshTransport
 	}
 	return p.healthTransport

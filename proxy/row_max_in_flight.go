@@ -55,7 +55,7 @@ func (rs *requestState) noteFailedAttempt(err error) {
 // noteGiveUp tells the queue how long the client has waited in vain, unless a planned pause was the cause.
 func (rs *requestState) noteGiveUp() {
 	if rs.plannedSince.IsZero() {
-		rs.service.queue.noteGiveUp(rs.clientLeftAt().Sub(rs.start))
+		rs.service.queue.noteGiveUp(rs.clientLeftAt().Sub(rs.start) - rs.upload.waited())
 	}
 }
 

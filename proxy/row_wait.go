@@ -64,6 +64,9 @@ func (rs *requestState) waitForRow(ctx context.Context) error {
 	if rs.service.Expected {
 		return rs.waitForExpected(ctx)
 	}
+	if rs.service.Stopped {
+		return errServiceStopped
+	}
 
 	if !rs.waitForNewTable(ctx, r) {
 		return cmp.Or[error](rs.lastErr, errNoUpstream)

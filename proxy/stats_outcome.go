@@ -30,9 +30,9 @@ type RecordedRequest struct {
 	Build  uint64
 	// Target is as the client sent it, with the query.
 	Method, Host, Target string
-	// ID is the X-Request-Id that the row got, or empty if none was tried.
+	// ID is the X-Request-Id that the client has sent or the row has got. It may be empty.
 	ID string
-	// Client is the address that the access rules use. It is invalid if it is unknown.
+	// Client is the address that the access rules use. It is invalid for a call by name, or if it is unknown.
 	Client       netip.Addr
 	Status       int
 	Latency      time.Duration // to the response header, without the wait for the client's body
@@ -195,14 +195,16 @@ func (rs *requestState) outcome(failed bool, took time.Duration) requestOutcome 
 }
 
 // recordOutcome counts a request that has ended after took, and passes it on if an operator may look for it.
-func (p *Proxy) recordOutcome(rs *requestState, c *outcomeCounts, code int, method, target string, took time.Duration) {
+func (p *Proxy) recordOutcome(rs *requestState, c *outcomeCounts, r RecordedRequest, took time.Duration) {
+	code := r.Status
 	s, failed := rs.service, code >= http.StatusInternalServerError && !rs.clientAtFault
-	r := RecordedRequest{Method: method, Host: rs.host, Target: target, Status: code, Reason: rs.reason}
+	r.Host, r.Reason = rs.host, rs.reason
+	r.Client = rs.sender.addr
 
 	switch {
 	case s == nil || s.TCP:
 		c.add(requestOutcome{latency: took, failed: failed})
-	case method == methodTCP && rs.method == "": // a connection to another port says nothing about the requests
+	case r.Method == methodTCP && rs.method == "": // a connection to another port says nothing about the requests
 		c.add(requestOutcome{})
 	default:
 		o := rs.outcome(failed, took)

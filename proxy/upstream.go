@@ -24,6 +24,7 @@ type upstream struct {
 	stats   *rowStats
 	build   atomic.Pointer[buildStats] // nil unless the service has CountBuilds
 	idle    idlePool
+	reuse   reuseState
 	health  sharedProbe[healthResult]
 	port    sharedProbe[bool]
 	listens atomic.Bool // see isNotListening

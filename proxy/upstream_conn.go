@@ -27,6 +27,9 @@ type upstreamConn struct {
 	singleUse   bool            // it carries no further request
 	unreachable atomic.Bool     // sent data did not reach the row's host
 
+	reading sync.Mutex // held while a response body is read; guards spool
+	spool   *spool     // nil unless the client has kept the response waiting
+
 	// State of the current round trip.
 	out, in     []byte
 	wrote, n    int
@@ -37,6 +40,21 @@ type upstreamConn struct {
 
 // errStaleConn means that an idle connection was closed or received unsolicited data.
 var errStaleConn = errors.New("the idle connection is stale")
+
+var errStrayBytes = fmt.Errorf("%w: the container has sent data that belongs to no response", errStaleConn)
+
+// checkIdle returns an errStaleConn if a socket has pending data, EOF or an error.
+func checkIdle(fd uintptr) error {
+	var b [1]byte
+	n, err := recv(fd, b[:], syscall.MSG_PEEK)
+	switch {
+	case err == syscall.EAGAIN:
+		return nil
+	case n > 0:
+		return errStrayBytes
+	}
+	return errStaleConn
+}
 
 // connect opens a connection to a row. A local shortage of file descriptors or ports is not blamed
 // on the row.
@@ -143,8 +161,8 @@ func (c *upstreamConn) roundTrip(out, in []byte) (n int, err error) {
 func (c *upstreamConn) pollRoundTrip(fd uintptr) bool {
 	if !c.requestSent {
 		c.requestSent = true
-		if _, err := recv(fd, c.in[:1], syscall.MSG_PEEK); err != syscall.EAGAIN {
-			c.err = errStaleConn
+		c.err = checkIdle(fd)
+		if c.err != nil {
 			return true
 		}
 
@@ -197,17 +215,10 @@ func sendStalled(i *unix.TCPInfo) bool {
 	return i.Unacked > 0 || unsentFitsWindow
 }
 
-// isClean reports whether nothing is waiting to be read, so that the connection can be reused.
-func (c *upstreamConn) isClean() bool { return c.raw == nil || nothingToRead(c.raw) }
-
 // nothingToRead reports whether a socket has no pending data, EOF or error.
 func nothingToRead(raw syscall.RawConn) bool {
-	var b [1]byte
 	ok := false
-	err := raw.Control(func(fd uintptr) {
-		_, err := recv(fd, b[:], syscall.MSG_PEEK)
-		ok = err == syscall.EAGAIN
-	})
+	err := raw.Control(func(fd uintptr) { ok = checkIdle(fd) == nil })
 	return err == nil && ok
 }
 

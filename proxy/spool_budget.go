@@ -1,0 +1,54 @@
+package proxy
+
+import (
+	"os"
+	"sync/atomic"
+
+	"golang.org/x/sys/unix"
+)
+
+// One budget bounds what a node holds for slow clients and slow rows. A use that has an alternative gets only
+// a part of the memory, so that it cannot crowd out one that has none.
+const (
+	// defaultBufferMemory is for all uses. Beyond it, an HTTP/2 upload that waits is refused.
+	defaultBufferMemory = 192 << 20
+	defaultBufferDisk   = 1 << 30
+	// maxDiskReserve limits the space that spools leave free, which is a tenth of the disk.
+	maxDiskReserve = 2 << 30
+)
+
+// memoryForSpools is the total from which new bodies stream.
+func (c *Config) memoryForSpools() int64 { return c.bufferMemory * 2 / 3 }
+
+// memoryForBlocks is the total from which spools grow on disk.
+func (c *Config) memoryForBlocks() int64 { return c.bufferMemory / 4 }
+
+// budget counts reserved bytes.
+type budget struct{ used atomic.Int64 }
+
+// reserve reports whether n more bytes fit within limit, and if so, counts them until release is called.
+func (b *budget) reserve(n, limit int64) bool {
+	if b.used.Add(n) > limit {
+		b.release(n)
+		return false
+	}
+	return true
+}
+
+func (b *budget) release(n int64) { b.used.Add(-n) }
+
+// createSpoolFile returns a file that has no name, so that nobody else can open it and it is gone after a crash.
+func createSpoolFile(dir string) (*os.File, error) {
+	return os.OpenFile(dir, unix.O_TMPFILE|os.O_EXCL|os.O_RDWR, 0o600)
+}
+
+// hasSpareDisk reports whether n more bytes in dir would leave enough space for Raft.
+func hasSpareDisk(dir string, n int64) bool {
+	var stat unix.Statfs_t
+	if unix.Statfs(dir, &stat) != nil {
+		return false
+	}
+
+	free, total := int64(stat.Bavail)*stat.Bsize, int64(stat.Blocks)*stat.Bsize
+	return free-n >= min(total/10, maxDiskReserve)
+}
