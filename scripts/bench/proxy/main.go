@@ -1,5 +1,5 @@
-// Command proxy compares orch's proxy with its own net/http code path and with HAProxy, nginx and
-// Caddy, if they are installed. All of them get the same backends and workloads, in interleaved
+// Command proxy compares orch's proxy with HAProxy, nginx and Caddy, if they are
+// installed. All of them get the same backends and workloads, in interleaved
 // rounds, so that other load on the machine affects them equally. It prints medians and their
 // ratios to HAProxy, and sets no target for them.
 package main
@@ -23,7 +23,6 @@ type options struct {
 	role, addr string
 	tlsAddr    string
 	cert       string
-	nethttp    bool
 	profile    string
 
 	rounds   int
@@ -53,7 +52,6 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	f.StringVar(&o.addr, "addr", "", "internal: listen address of a child process")
 	f.StringVar(&o.tlsAddr, "tls-addr", "", "internal: TLS listen address of a child process")
 	f.StringVar(&o.cert, "cert", "", "internal: certificate and key file of a child process")
-	f.BoolVar(&o.nethttp, "nethttp", false, "internal: make a child process use net/http")
 	f.StringVar(&o.profile, "profile", "", "directory for a CPU profile of each of orch's proxies (PEER.pprof), covering the whole run")
 	f.IntVar(&o.rounds, "rounds", 3, "number of times each proxy runs each workload, 1 to 100")
 	f.DurationVar(&o.duration, "span", 2*time.Second, "duration of each workload, 200ms to 1m")

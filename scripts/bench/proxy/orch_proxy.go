@@ -66,12 +66,15 @@ func runProxy(ctx context.Context, o options) error {
 	if secure, err = proxy.NewTLSListener(secure, o.cert, o.cert, os.ReadFile); err != nil {
 		return err
 	}
-	s := proxy.Service{Name: "bench", Routes: []string{"/"}, Mode: string(turns.Leased), Timeout: 30 * time.Second, MaxBody: 16 << 20}
+	s := proxy.Service{
+		Name: "bench", Routes: []string{"/"}, Mode: string(turns.Leased), Timeout: 30 * time.Second, MaxBody: 16 << 20,
+		Buffer: true, KeepAliveIfBusy: true,
+	}
 	for i, a := range addrs[1:] {
 		s.Rows = append(s.Rows, proxy.Row{Number: i + 1, Generation: 1, Node: "n1", Addr: a, Direct: true})
 	}
 	c := &fakeLeader{}
-	p := proxy.New(proxy.Config{Node: "n1"}, c, c)
+	p := proxy.New(proxy.Config{Node: "n1", SpoolDir: os.TempDir()}, c, c)
 	p.SetTable(proxy.Table{Index: 1, BatchTurns: true, Services: []proxy.Service{s}})
 	return p.Run(ctx, l, secure)
 }

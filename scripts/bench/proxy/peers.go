@@ -29,8 +29,7 @@ type peerProxy struct {
 type peerSite struct{ name, addr, tlsAddr, dir string }
 
 var allPeers = []peerProxy{
-	{name: "own", args: func(b *benchmark, at peerSite) []string { return b.proxyArgs(at, b.options.procs, false) }},
-	{name: "nethttp", args: func(b *benchmark, at peerSite) []string { return b.proxyArgs(at, "0", true) }},
+	{name: "own", args: func(b *benchmark, at peerSite) []string { return b.proxyArgs(at, b.options.procs) }},
 	{name: "haproxy", binary: "haproxy", configFile: "haproxy.cfg", config: haproxyConfig,
 		args: func(_ *benchmark, at peerSite) []string {
 			return []string{"-db", "-f", filepath.Join(at.dir, "haproxy.cfg")}
@@ -47,13 +46,13 @@ var allPeers = []peerProxy{
 
 // orchWithProcs returns orch's proxy with a different GOMAXPROCS.
 func orchWithProcs(procs string) peerProxy {
-	return peerProxy{name: "own@" + procs, args: func(b *benchmark, at peerSite) []string { return b.proxyArgs(at, procs, false) }}
+	return peerProxy{name: "own@" + procs, args: func(b *benchmark, at peerSite) []string { return b.proxyArgs(at, procs) }}
 }
 
 // baselinePeer returns the proxy of another build of this benchmark.
 func baselinePeer(binary string) peerProxy {
 	return peerProxy{name: "before", binary: binary,
-		args: func(b *benchmark, at peerSite) []string { return b.proxyArgs(at, "0", false) }}
+		args: func(b *benchmark, at peerSite) []string { return b.proxyArgs(at, "0") }}
 }
 
 func peerNames() (out []string) {
@@ -211,13 +210,13 @@ func newBenchmark(ctx context.Context, o options, dir string) (*benchmark, error
 }
 
 // proxyArgs returns the arguments that run this binary as a proxy.
-func (b *benchmark) proxyArgs(at peerSite, procs string, nethttp bool) []string {
+func (b *benchmark) proxyArgs(at peerSite, procs string) []string {
 	profile := ""
 	if b.options.profile != "" {
 		profile = filepath.Join(b.options.profile, at.name+".pprof")
 	}
 	return []string{
-		"-role=proxy", fmt.Sprintf("-nethttp=%t", nethttp), "-procs=" + procs, "-profile=" + profile,
+		"-role=proxy", "-procs=" + procs, "-profile=" + profile,
 		"-tls-addr=" + at.tlsAddr, "-cert=" + b.certFile(), "-addr=" + at.addr + "," + strings.Join(b.backends, ","),
 	}
 }

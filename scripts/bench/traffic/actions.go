@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"sync"
@@ -98,6 +99,51 @@ func uploadSlowly(count int, length time.Duration) action {
 		t.addNote("%d of %d uploads succeeded", succeeded.Load(), count)
 		return nil
 	}
+}
+
+// downloadSlowly reads concurrent downloads of /large at 1.5 MB a second.
+func downloadSlowly(count int) action {
+	return func(ctx context.Context, t *trial) error {
+		var succeeded atomic.Int64
+		var downloads sync.WaitGroup
+		for node := range count {
+			downloads.Go(func() {
+				if t.download(ctx, node) == nil {
+					succeeded.Add(1)
+				}
+			})
+		}
+		downloads.Wait()
+
+		t.addNote("%d of %d downloads succeeded", succeeded.Load(), count)
+		return nil
+	}
+}
+
+func (t *trial) download(ctx context.Context, node int) error {
+	const chunk, pause = 150_000, 100 * time.Millisecond
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, t.nodeURL(node)+"/large", nil)
+	if err != nil {
+		return err
+	}
+	req.Host = t.host()
+
+	resp, err := t.client.Transport.RoundTrip(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("status %s", resp.Status)
+	}
+
+	for left := resp.ContentLength; left > 0; left -= chunk {
+		if _, err := io.CopyN(io.Discard, resp.Body, min(left, chunk)); err != nil {
+			return err
+		}
+		arrivals.SleepUntil(ctx, time.Now(), pause)
+	}
+	return nil
 }
 
 // slowBody is an endless stream of zeros at the rate of a slow upload.

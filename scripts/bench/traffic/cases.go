@@ -17,7 +17,7 @@ type benchCase struct {
 	serverFlags string
 	hasVolume   bool
 	check       healthCheck
-	reuse       connectionReuse
+	closesConns bool // the server drops kept connections, so HAProxy is told to keep none
 	maxInFlight int
 	haproxy     []string // lines that tune HAProxy for this case
 	skipped     []string // proxies for which the case would repeat another, or mean nothing
@@ -70,7 +70,8 @@ const (
 )
 
 const (
-	slowWork = 3 * time.Second
+	slowWork       = 3 * time.Second
+	slowClientTime = 25 * time.Second
 	// overloadOnset is not scored. By its end, the wait in an unlimited queue exceeds the client's timeout.
 	overloadOnset = 30 * time.Second
 	// leadTime is how long the traffic runs before an update or an outage.
@@ -100,12 +101,26 @@ var allCases = []benchCase{
 		skipped: []string{nginx}, // by default, it forwards no WebSockets
 		phases:  []phase{{scored, 10, 20 * time.Second}},
 	},
-	uploadsCase("uploads-sync", ""),
-	uploadsCase("uploads-threads", "--threads 4"),
-	halfLoadCase("half-load-reuse", alwaysReuse),
-	halfLoadCase("half-load-close", neverReuse),
-	recyclingCase("recycling-reuse", alwaysReuse),
-	recyclingCase("recycling-close", neverReuse),
+	slowClientsCase("uploads", workerServers, uploadSlowly(3, slowClientTime)),
+	slowClientsCase("downloads", []string{"gunicorn", uwsgi}, downloadSlowly(3)),
+	{
+		// Puma's threads stay with kept connections, and uWSGI closes them without saying so.
+		name: "half-load", servers: workerServers, replicas: 2, workers: 3, postShare: 0.5, work: 50 * time.Millisecond,
+		phases: []phase{{scored, 60, 25 * time.Second}},
+	},
+	{
+		// The same above the rate from which orch keeps connections.
+		name: "busy", servers: []string{"puma", uwsgi}, replicas: 1, workers: 3, oneNodeOnly: true,
+		postShare: 0.5, work: 4 * time.Millisecond,
+		phases: []phase{{scored, 250, 25 * time.Second}},
+	},
+	{
+		// No proxy may retry a POST whose worker drops its connection as it restarts.
+		name: "recycling", servers: []string{"gunicorn"}, replicas: 2, workers: 2, closesConns: true,
+		serverFlags: "--threads 4 --max-requests 50 --max-requests-jitter 10",
+		postShare:   1, work: 30 * time.Millisecond,
+		phases: []phase{{scored, 25, 30 * time.Second}},
+	},
 	peakCase(),
 	withLimit(peakCase()),
 	overloadCase("overload-no-check", allServers, noCheck),
@@ -122,7 +137,7 @@ var allCases = []benchCase{
 	slowDependencyCase("slow-plugin", wordPress, 2, 5, injectFault("slow")),
 	callsItselfCase(),
 	{
-		name: "update", kind: rollingUpdate, servers: allServers, replicas: 3, workers: 8, reuse: alwaysReuse,
+		name: "update", kind: rollingUpdate, servers: allServers, replicas: 3, workers: 8,
 		work: 100 * time.Millisecond, postShare: 0.5, during: updateService,
 		phases: []phase{{scored, 25, time.Minute}},
 	},
@@ -178,30 +193,11 @@ func withLimit(c benchCase) benchCase {
 	return c
 }
 
-// halfLoadCase shows that Puma's threads stay with kept connections, while new connections starve.
-func halfLoadCase(name string, reuse connectionReuse) benchCase {
+// slowClientsCase scores pages beside as many slow clients as there are workers.
+func slowClientsCase(name string, servers []string, clients action) benchCase {
 	return benchCase{
-		name: name, servers: []string{"puma"}, replicas: 2, workers: 3, reuse: reuse, work: 50 * time.Millisecond,
-		phases: []phase{{scored, 60, 25 * time.Second}},
-	}
-}
-
-// recyclingCase sends POSTs, which no proxy may retry, to workers that drop their connections as they restart.
-func recyclingCase(name string, reuse connectionReuse) benchCase {
-	return benchCase{
-		name: name, servers: []string{"gunicorn"}, replicas: 2, workers: 2, reuse: reuse,
-		serverFlags: "--threads 4 --max-requests 50 --max-requests-jitter 10",
-		postShare:   1, work: 30 * time.Millisecond,
-		phases: []phase{{scored, 25, 30 * time.Second}},
-	}
-}
-
-// uploadsCase scores pages beside as many slow uploads as there are workers.
-func uploadsCase(name, serverFlags string) benchCase {
-	return benchCase{
-		name: name, servers: []string{"gunicorn"}, replicas: 1, workers: 3, serverFlags: serverFlags,
-		work: 50 * time.Millisecond, during: uploadSlowly(3, 25*time.Second),
-		phases: []phase{{scored, 5, 25 * time.Second}},
+		name: name, servers: servers, replicas: 1, workers: 3, work: 50 * time.Millisecond, during: clients,
+		phases: []phase{{scored, 5, slowClientTime}},
 	}
 }
 
@@ -235,8 +231,7 @@ func (c benchCase) runsBehind(proxy string) bool {
 		return !isPeer(proxy)
 	}
 
-	// nginx never reuses a connection, so its line stands beside orch's default.
-	return proxy != nginx || c.reuse != neverReuse
+	return true
 }
 
 func (c benchCase) peakRate() (rate float64) {

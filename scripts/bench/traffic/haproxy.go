@@ -28,7 +28,7 @@ listen web
 
 func (t *trial) haproxyConfig(addrs []string) string {
 	reuse := []string{"http-reuse safe"}
-	if t.wantsNewConnections() {
+	if t.tunesKeepAlive() {
 		reuse = []string{"http-reuse never", "option http-server-close"}
 	}
 

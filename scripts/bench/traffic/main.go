@@ -94,7 +94,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 }
 
 func parseFlags(args []string) (config, error) {
-	cfg := config{servers: append(slices.Clone(allServers), django, frontend, wordPress), proxies: allProxies}
+	cfg := config{servers: append(slices.Clone(allServers), uwsgi, django, frontend, wordPress), proxies: allProxies}
 	for _, c := range allCases {
 		cfg.cases = append(cfg.cases, c.name)
 	}

@@ -5,7 +5,8 @@ import (
 	"strings"
 )
 
-// nginxTemplate leaves nginx its defaults: round robin, a new connection for each request, and buffered bodies.
+// nginxTemplate leaves nginx its defaults: round robin, buffered bodies and, before 1.29.7, a new connection for
+// each request.
 // It only lifts the limits on connections and on the size of a body, which would refuse the traffic of some cases.
 // A single process leaves no worker behind when it is killed.
 const nginxTemplate = `daemon off;

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"os"
@@ -22,9 +21,8 @@ var allProxies = []string{workingTree, lastRelease, nginx, haproxy}
 
 // contender is a proxy under test.
 type contender struct {
-	name            string
-	binaries        *testcluster.Binaries // for a peer, the orch that starts the containers
-	hasKeepAliveKey bool
+	name     string
+	binaries *testcluster.Binaries // for a peer, the orch that starts the containers
 }
 
 // peersCluster has the containers of all peers. They can share it, because its nodes are killed before the traffic.
@@ -56,14 +54,6 @@ func (c *contender) build(ctx context.Context, dir, release string) (err error) 
 			return fmt.Errorf("%[1]s is missing: apt install %[1]s, or pass PROXY=tree", c.name)
 		}
 	}
-	if c.binaries, err = testcluster.Build(ctx, source, dir); err != nil {
-		return err
-	}
-
-	schema, err := exec.CommandContext(ctx, filepath.Join(dir, "orchctl"), "schema").Output()
-	if err != nil {
-		return fmt.Errorf("orchctl schema: %w", err)
-	}
-	c.hasKeepAliveKey = bytes.Contains(schema, []byte(`"keep_alive"`))
-	return nil
+	c.binaries, err = testcluster.Build(ctx, source, dir)
+	return err
 }

@@ -183,8 +183,8 @@ func (t *trial) lastCells() []string {
 	if t.kind == badTraffic && t.unhealthy > 0 {
 		notes = append(notes, fmt.Sprintf("%d of %d containers became unhealthy", t.unhealthy, t.replicas))
 	}
-	if t.wantsNewConnections() && t.proxy.name != nginx {
-		notes = append(notes, t.proxy.newConnectionsNote())
+	if t.tunesKeepAlive() {
+		notes = append(notes, "http-server-close")
 	}
 	if s := t.score(); s.lag > maxLag {
 		notes = append(notes, "busy machine: the client lagged "+formatDuration(s.lag, "-"))
@@ -196,16 +196,6 @@ func (t *trial) lastCells() []string {
 func (t *trial) score() score {
 	period, _ := findPhase(t.phases, scored)
 	return scoreSamples(t.samples, period)
-}
-
-func (c *contender) newConnectionsNote() string {
-	switch {
-	case c.name == haproxy:
-		return "http-server-close"
-	case c.hasKeepAliveKey:
-		return "keep_alive: false"
-	}
-	return "lacks keep_alive"
 }
 
 func formatDuration(d time.Duration, ifNever string) string {

@@ -10,8 +10,18 @@ import (
 // allServers are the Compose projects in apps/ that have the same application. /page?N occupies a
 // worker for N milliseconds, /health returns 200, and other paths return 404; each of them waits for a
 // worker. The files "failing", "hanging" and "slow" in /dev/shm make /page return 500, hang, or take ten
-// times as long. gunicorn's workers also serve the file /static/style.css.
+// times as long. gunicorn's workers also serve the file /static/style.css, and 30 MB as /large.
 var allServers = []string{"gunicorn", "puma", "php", "node"}
+
+// uwsgi runs gunicorn's project with another command.
+const (
+	uwsgi        = "uwsgi"
+	uwsgiCommand = "uwsgi --plugin python3 --http-socket :8000 --master --die-on-term --disable-logging " +
+		"--processes ${WORKERS} --module app:app"
+)
+
+// workerServers have a few workers, each of which a connection can occupy.
+var workerServers = []string{"gunicorn", uwsgi, "puma", "php"}
 
 type healthCheck int
 
@@ -21,21 +31,9 @@ const (
 	pathCheck                    // health.path in x-orch
 )
 
-// connectionReuse selects whether a proxy keeps its connections to the containers.
-type connectionReuse int
-
-const (
-	reuseExceptForPuma connectionReuse = iota
-	alwaysReuse
-	neverReuse
-)
-
-// wantsNewConnections reports whether the proxy should open a connection for each request, if it can.
-func (t *trial) wantsNewConnections() bool {
-	if t.reuse == reuseExceptForPuma {
-		return t.server == "puma"
-	}
-	return t.reuse == neverReuse
+// tunesKeepAlive reports whether the proxy is told to open a connection for each request. orch gets no such setting.
+func (t *trial) tunesKeepAlive() bool {
+	return t.proxy.name == haproxy && (t.closesConns || t.server == "puma" || t.server == uwsgi)
 }
 
 func (t *trial) projectPath(file string) string {
@@ -44,7 +42,11 @@ func (t *trial) projectPath(file string) string {
 
 // writeProject copies the server's Compose project, and adds the settings of the case.
 func (t *trial) writeProject(image string) error {
-	if err := os.CopyFS(t.projectPath("."), os.DirFS(filepath.Join(sourceDir, "apps", t.server))); err != nil {
+	project := t.server
+	if project == uwsgi {
+		project = "gunicorn"
+	}
+	if err := os.CopyFS(t.projectPath("."), os.DirFS(filepath.Join(sourceDir, "apps", project))); err != nil {
 		return err
 	}
 
@@ -77,8 +79,8 @@ func (t *trial) composeOverride() object {
 	case pathCheck:
 		orch["health"] = object{"path": "/health"}
 	}
-	if t.wantsNewConnections() && t.proxy.hasKeepAliveKey {
-		orch["keep_alive"] = false
+	if t.server == uwsgi {
+		web["command"] = uwsgiCommand
 	}
 
 	if t.maxInFlight > 0 {

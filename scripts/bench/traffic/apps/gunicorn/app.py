@@ -7,6 +7,8 @@ from wsgiref.types import StartResponse, WSGIEnvironment
 
 time.sleep(float(getenv("LOADING_SECONDS", "0")))
 
+LARGE_BODY = bytes(30_000_000)
+
 
 def serve_page(seconds: float) -> str:
     if exists("/dev/shm/failing"):
@@ -20,6 +22,10 @@ def serve_page(seconds: float) -> str:
 
 def app(environ: WSGIEnvironment, start_response: StartResponse) -> list[bytes]:
     environ["wsgi.input"].read()
+
+    if environ["PATH_INFO"] == "/large":
+        start_response("200 OK", [("Content-Length", str(len(LARGE_BODY)))])
+        return [LARGE_BODY]
 
     status = "200 OK" if environ["PATH_INFO"] in ("/health", "/static/style.css") else "404 Not Found"
     if environ["PATH_INFO"] == "/page":
