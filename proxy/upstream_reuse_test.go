@@ -1,0 +1,124 @@
+package proxy
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+)
+
+func TestConnectionsAreKeptOnlyAboveTheRate(t *testing.T) {
+	s := &service{Service: Service{KeepAliveIfBusy: true}}
+	u := &upstream{}
+	now := int64(0)
+	keptAt := func(perSecond, seconds int64) (kept int64) {
+		for i := range perSecond * seconds {
+			at := now + i*1000/perSecond
+			u.reuse.countRequest(at)
+			if s.keepsConns(u, at) {
+				kept++
+			}
+		}
+		now += seconds * 1000
+		return kept
+	}
+
+	if kept := keptAt(150, 60); kept != 0 {
+		t.Errorf("at 150 a second, %d requests got kept connections, want none", kept)
+	}
+	if kept, want := keptAt(250, 60), int64(250*60-reuseAbove); kept != want {
+		t.Errorf("at 250 a second, %d requests got kept connections, want %d", kept, want)
+	}
+	keptAt(150, reuseMillis/1000)
+	if kept := keptAt(150, 60); kept != 0 {
+		t.Errorf("after the peak, %d requests got kept connections, want none", kept)
+	}
+}
+
+// startWithReuseRule runs a proxy that keeps connections only to a busy row, and says whether row is one.
+func startWithReuseRule(t *testing.T, row Row, busy bool) *testProxy {
+	table := untimedTable(row)
+	table.Services[0].KeepAliveIfBusy = true
+	p := startWithConfig(t, Config{}, table)
+	if busy {
+		p.routing.Load().services["acts"].rows[0].reuse.busyUntil.Store(1 << 50)
+	}
+	return p
+}
+
+func TestQuietRowGetsAConnectionForEachRequest(t *testing.T) {
+	ends := make(chan error, 3)
+	p := startWithReuseRule(t, scriptedRow(t, 1, func(c *scriptedConn) {
+		if header := c.readHeader(); !strings.Contains(header, "Connection: close\r\n") {
+			t.Errorf("request = %q, want Connection: close", header)
+		}
+		c.send(okResponse)
+		_, err := c.in.ReadByte()
+		ends <- err
+	}), false)
+
+	for range cap(ends) {
+		doRequest(t, "GET", p.url+"/", "")
+		if err := await(t, ends, "the end of the connection"); !errors.Is(err, syscall.ECONNRESET) {
+			t.Errorf("the connection ended with %v, want a reset", err)
+		}
+	}
+}
+
+func TestLateSecondResponseReachesNoOtherClient(t *testing.T) {
+	p := startWithReuseRule(t, scriptedRow(t, 1, func(c *scriptedConn) {
+		c.readHeader()
+		c.send(okResponse)
+		if _, err := c.in.Peek(1); err == nil { // the worst moment: the next request has been sent
+			c.send("HTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\nprivate")
+		}
+	}), false)
+
+	for range 10 {
+		if _, body := doRequest(t, "GET", p.url+"/", ""); body != "ok" {
+			t.Fatalf("body = %q, want ok", body)
+		}
+	}
+}
+
+func TestBusyRowThatMishandlesKeptConnectionsGetsNoMore(t *testing.T) {
+	for name, c := range map[string]struct {
+		respond  func(*scriptedConn) (keepsServing bool)
+		wantKept bool
+	}{
+		"correct":     {func(c *scriptedConn) bool { c.send(okResponse); return true }, true},
+		"stray bytes": {func(c *scriptedConn) bool { c.send(okResponse + "more"); return true }, false},
+		"silent close": {func(c *scriptedConn) bool {
+			c.send(okResponse)
+			c.in.Peek(1)
+			return false
+		}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var askedToKeep atomic.Bool
+			p := startWithReuseRule(t, scriptedRow(t, 1, func(conn *scriptedConn) {
+				for serving := true; serving; {
+					r, err := http.ReadRequest(conn.in)
+					if err != nil {
+						return
+					}
+					io.Copy(io.Discard, r.Body)
+					askedToKeep.Store(!r.Close)
+					serving = c.respond(conn)
+				}
+			}), true)
+
+			for range 20 {
+				if resp, body := doRequest(t, "GET", p.url+"/", ""); body != "ok" {
+					t.Fatalf("response = %s %q, want ok", resp.Status, body)
+				}
+			}
+			if got := askedToKeep.Load(); got != c.wantKept {
+				t.Errorf("the last request was for a kept connection: %t, want %t", got, c.wantKept)
+			}
+		})
+	}
+}
