@@ -11,7 +11,8 @@ const DefaultMaxStorage = 10
 const (
 	// maxStorageLimit is the largest valid --max-storage, in GiB.
 	maxStorageLimit = 1 << 20
-	// actOverhead is what each act counts beside its photo and caption, in bytes, for its row and its file's last block.
+	// actOverhead is what each act counts beside its photo and caption, in bytes, for its row and its
+	// file's last block.
 	actOverhead = 4 << 10
 )
 

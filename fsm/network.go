@@ -139,7 +139,8 @@ func (s *State) NetworkPeer(caller Caller, name string) string {
 			continue
 		}
 
-		hasName := sv.Spec.Separated.Services[name] == sv.Name || sv.Name == name || slices.Contains(sv.Spec.Aliases, name)
+		hasName := sv.Spec.Separated.Services[name] == sv.Name || sv.Name == name ||
+			slices.Contains(sv.Spec.Aliases, name)
 		if !hasName || !s.sharesExternalNetwork(caller, &sv.Spec) {
 			continue
 		}

@@ -93,7 +93,9 @@ func (c AdoptProject) check(s *State) error {
 			ErrProjectConflict, c.From, reason)
 	}
 	hasPreviews := len(s.Previews(c.From))+len(s.rehearsals(c.From)) > 0
-	isLocked := slices.ContainsFunc(s.ApplyLocks, func(l ApplyLock) bool { return l.Project == c.From && l.Expires > s.Stamp })
+	isLocked := slices.ContainsFunc(s.ApplyLocks, func(l ApplyLock) bool {
+		return l.Project == c.From && l.Expires > s.Stamp
+	})
 	switch {
 	case !former.Isolated || former.IsPreview():
 		return refuse("it is open, or a preview")

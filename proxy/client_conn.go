@@ -13,7 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// clientConn is a client connection or one of its HTTP/2 streams, served by one goroutine. It holds no buffers while idle.
+// clientConn is a client connection or one of its HTTP/2 streams, served by one goroutine. It holds no buffers
+// while idle.
 type clientConn struct {
 	proxy           *Proxy
 	ctx             context.Context // done when the drain timeout expires

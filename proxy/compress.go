@@ -20,7 +20,7 @@ const minCompressedLength = 1024
 // negotiateCompression adjusts a final response's header for a service with Compress. It returns
 // the encoder for the body, which the caller must release, or nil if the body stays as it is. length
 // is -1 if it is unknown. canStream is false for HTTP/1.0, which has no chunks.
-func (rs *requestState) negotiateCompression(req *header, resp *header, code int, length int64, canStream bool) *encoder {
+func (rs *requestState) negotiateCompression(req, resp *header, code int, length int64, canStream bool) *encoder {
 	if rs.inside { // between containers it would only cost CPU time
 		return nil
 	}

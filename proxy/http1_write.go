@@ -126,7 +126,8 @@ func (re *response) append(b []byte, r *request, state *requestState, after afte
 		f := &re.fields[i]
 		switch {
 		case f.drop, len(state.service.Headers) > 0 && state.service.overridesHeader(f.name):
-		case f.id == fieldOther, f.id >= fieldExpect && f.id <= fieldRequestID, f.id == fieldTrailer && re.chunked && r.acceptsTrailers():
+		case f.id == fieldOther, f.id >= fieldExpect && f.id <= fieldRequestID,
+			f.id == fieldTrailer && re.chunked && r.acceptsTrailers():
 			b = f.append(b)
 		}
 	}

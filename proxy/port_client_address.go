@@ -75,7 +75,8 @@ func (rs *requestState) connectRow(ctx context.Context, d destination) (*targetC
 		}
 
 		u := rs.upstream
-		stream, err := rs.proxy.dialTarget(ctx, rs.service, Target{Number: u.Number, Generation: u.Generation, Node: u.Node}, d)
+		target := Target{Number: u.Number, Generation: u.Generation, Node: u.Node}
+		stream, err := rs.proxy.dialTarget(ctx, rs.service, target, d)
 		switch {
 		case err == nil:
 			rs.proxy.forgetFailedDials(u)
@@ -128,7 +129,9 @@ func handOffError(err error) error {
 
 // connectFrom connects to a container of this node for a client, which may be invalid to use this node's address.
 // isDirect means that addr is the container's own.
-func (p *Proxy) connectFrom(ctx context.Context, s *service, client netip.Addr, addr string, isDirect bool) (net.Conn, error) {
+func (p *Proxy) connectFrom(
+	ctx context.Context, s *service, client netip.Addr, addr string, isDirect bool,
+) (net.Conn, error) {
 	if !client.IsValid() {
 		return p.connect(ctx, "tcp", addr)
 	}

@@ -48,7 +48,8 @@ func isolationOf(
 		bridge := bridges[subnet]
 		onBridge := bridge.callerIn(v)
 		from := firewall.Caller{Bridge: bridge.Bridge, Subnet: subnet, All: callsAll(onBridge.Project)}
-		mayBeRehearsal := !v.IsIsolated(onBridge.Project) || v.IsRehearsal(onBridge.Project) // the state may be outdated
+		// The state may be outdated.
+		mayBeRehearsal := !v.IsIsolated(onBridge.Project) || v.IsRehearsal(onBridge.Project)
 		from.Internal = onBridge.Networks.AllInternal() && !mayBeRehearsal
 		for _, sv := range v.CallableServices(onBridge) {
 			from.Services = append(from.Services, addressesOf(sv)...)

@@ -98,7 +98,8 @@ func (c *clientAddresses) servicesWithoutRights() []fsm.Service {
 
 // Notes says that containers see this node's address, which is no fault unless a service requires the client's.
 func (c *clientAddresses) Notes() []string {
-	if !slices.ContainsFunc(c.servicesWithoutRights(), func(sv fsm.Service) bool { return !sv.RequiresClientAddress() }) {
+	isOptional := func(sv fsm.Service) bool { return !sv.RequiresClientAddress() }
+	if !slices.ContainsFunc(c.servicesWithoutRights(), isOptional) {
 		return nil
 	}
 	return []string{fmt.Sprintf("%s %s, so its containers see a private address for every client of a published "+

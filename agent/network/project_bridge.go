@@ -56,7 +56,9 @@ func (p bridgePlan) network(labels map[string]string, block, subnet netip.Prefix
 		labels[labelNetworks], labels[labelBridge] = string(encoded), p.key
 	}
 
-	network := docker.Network{Labels: labels, Subnet: subnet, Bridge: firewall.ProjectBridge(subnet), MTU: networks.MTU()}
+	network := docker.Network{
+		Labels: labels, Subnet: subnet, Bridge: firewall.ProjectBridge(subnet), MTU: networks.MTU(),
+	}
 	network.NoMasquerade = p.closed || networks.AllInternal()
 	if p.closed {
 		network.Bridge = firewall.ClosedBridge(block, subnet)

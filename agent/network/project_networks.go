@@ -199,7 +199,8 @@ func (pn *projectNetworks) remember(key string, network docker.Network) error {
 		return nil
 	}
 	data, _ := json.Marshal(network) // it has only strings
-	if err := errors.Join(os.MkdirAll(pn.dirOf(key), 0o700), disk.WriteAtomically(filepath.Join(pn.dirOf(key), networkFile), data)); err != nil {
+	path := filepath.Join(pn.dirOf(key), networkFile)
+	if err := errors.Join(os.MkdirAll(pn.dirOf(key), 0o700), disk.WriteAtomically(path, data)); err != nil {
 		return fmt.Errorf("save network %s: %w", network.Name, err)
 	}
 	all[key] = network

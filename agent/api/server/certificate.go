@@ -241,7 +241,8 @@ func findCertificateToRemove(v *fsm.State, names []string) ([]string, error) {
 	if !exact.Uploaded && v.ACME.Directory != "" &&
 		(!strings.HasPrefix(names[0], "*") || v.DNS.Login.Covers(names[0])) {
 		for _, s := range v.Services {
-			if !s.Removing && slices.ContainsFunc(s.Spec.AllHosts(), func(h string) bool { return appspec.NormalHost(h) == names[0] }) {
+			isFirstName := func(h string) bool { return appspec.NormalHost(h) == names[0] }
+			if !s.Removing && slices.ContainsFunc(s.Spec.AllHosts(), isFirstName) {
 				return nil, fmt.Errorf("%w: service %s has the host %s, so a new certificate would be ordered: remove the name from its hosts, or upload your own certificate",
 					api.ErrBadRequest, s.Name, names[0])
 			}

@@ -141,7 +141,8 @@ func leadsOutside(v *fsm.State, preview fsm.Project, spec appspec.Spec, hosts st
 		}
 
 		return slices.ContainsFunc(v.Services, func(sv fsm.Service) bool {
-			return sv.Spec.Project != preview.Name && v.MayCall(fsm.Caller{Project: preview.Name}, &sv.Spec) && mayResolveTo(v, name, sv)
+			mayCall := v.MayCall(fsm.Caller{Project: preview.Name}, &sv.Spec)
+			return sv.Spec.Project != preview.Name && mayCall && mayResolveTo(v, name, sv)
 		})
 	})
 }

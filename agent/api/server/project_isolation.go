@@ -94,7 +94,8 @@ func sharedWithOthers(v *fsm.State, project string) (shared []string) {
 		for _, volume := range sv.Spec.Volumes {
 			volumes = append(volumes, volume.Name)
 		}
-		names := appspec.Spec{Project: project, Hosts: sv.Spec.Hosts, Routes: sv.Spec.Routes, Private: !sv.Spec.Public(),
+		names := appspec.Spec{Project: project, Hosts: sv.Spec.Hosts, Routes: sv.Spec.Routes,
+			Private:      !sv.Spec.Public(),
 			Certificates: sv.Spec.Certificates}
 		for _, use := range v.SharedUses(names) {
 			shared = append(shared, use.String())

@@ -78,6 +78,8 @@ func (p *restorePlan) needsCertificate(c fsm.Certificate) bool {
 
 func (p *restorePlan) servesHost(c fsm.Certificate) bool {
 	return slices.ContainsFunc(p.Services, func(s exportedService) bool {
-		return slices.ContainsFunc(s.Spec.AllHosts(), func(host string) bool { return c.Covers(appspec.NormalHost(host)) })
+		return slices.ContainsFunc(s.Spec.AllHosts(), func(host string) bool {
+			return c.Covers(appspec.NormalHost(host))
+		})
 	})
 }

@@ -150,7 +150,9 @@ func (t *rehearsalTarget) pushedImages(c change) (keys []string, err error) {
 	images, err := t.client.Images(ctx, cli.WithoutSizes)
 	for i, spec := range c.specs {
 		name := fsm.ProjectImageName{Project: spec.Project, Name: spec.Image}
-		hasOwnName := slices.ContainsFunc(images, func(i api.ImageInfo) bool { return slices.Contains(i.ProjectNames, name) })
+		hasOwnName := slices.ContainsFunc(images, func(i api.ImageInfo) bool {
+			return slices.Contains(i.ProjectNames, name)
+		})
 		for _, image := range images {
 			hasSharedName := !hasOwnName && image.Pushed && compose.SameImage(image.Name, spec.Image)
 			isNamed := slices.Contains(image.ProjectNames, name) || hasSharedName

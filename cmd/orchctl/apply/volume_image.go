@@ -161,7 +161,8 @@ func (a *applier) addImageVolumes(iv imageVolumes, file specFile, specs []appspe
 func (a *applier) nameImageVolume(owners api.Owners, generated string, spec appspec.Spec) (string, error) {
 	project := spec.Project
 	r := nameResolver{file: specFile{volumeChoices: a.useVolumes}, owners: owners, inFile: map[string]bool{}}
-	isFree := spec.Separated.IsZero() && r.allNamesFree(project) && isFreeFor(project, r.ownersOf(kindVolume, generated))
+	isFree := spec.Separated.IsZero() && r.allNamesFree(project) &&
+		isFreeFor(project, r.ownersOf(kindVolume, generated))
 	r.keepsNames = map[string]bool{project: r.mayKeepNames(project) && isFree}
 
 	name := r.volumeName(generated, project)

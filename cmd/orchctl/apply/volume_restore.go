@@ -40,7 +40,9 @@ func (r *nameResolver) restoredVolumeName(nameInFile, project string) string {
 		return restored && len(r.ownersOf(kindVolume, name)) == 0
 	}
 
-	c := restoredChoice{project: project, nameInFile: nameInFile, hasPlain: unowned(nameInFile), isolated: r.addsPrefix(project)}
+	c := restoredChoice{
+		project: project, nameInFile: nameInFile, hasPlain: unowned(nameInFile), isolated: r.addsPrefix(project),
+	}
 	mustSeparate := c.isolated || len(plainOwners) > 0
 	for attempt := 0; c.separatedName == ""; attempt++ { // as in resolveClash
 		name := fsm.SeparatedName(project, nameInFile, attempt)

@@ -47,7 +47,9 @@ func (cr *converter) isInOpenProject(n *serviceNetwork) bool {
 // networksMatter reports whether the file's networks do more than connect all its services.
 func (cr *converter) networksMatter() bool {
 	separates := func(n *serviceNetwork) bool {
-		return slices.ContainsFunc(cr.network, func(o *serviceNetwork) bool { return !cr.networksOf(n).Overlap(cr.networksOf(o)) })
+		return slices.ContainsFunc(cr.network, func(o *serviceNetwork) bool {
+			return !cr.networksOf(n).Overlap(cr.networksOf(o))
+		})
 	}
 	return slices.ContainsFunc(cr.network, func(n *serviceNetwork) bool {
 		own := cr.networksOf(n)

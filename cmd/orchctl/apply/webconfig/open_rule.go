@@ -66,7 +66,8 @@ func (s scope) restores(proxy netip.Addr) bool {
 
 // restricts reports whether some addresses are admitted, and others are not.
 func (s scope) restricts() bool {
-	return (s.deniesOthers || s.skipsLogin) && slices.ContainsFunc(s.rules, func(r addressRule) bool { return r.admits })
+	admits := slices.ContainsFunc(s.rules, func(r addressRule) bool { return r.admits })
+	return admits && (s.deniesOthers || s.skipsLogin)
 }
 
 // FindOpenRule returns the first rule that admits an address of the proxy, unless the server restores the visitor's.
