@@ -33,17 +33,18 @@ func (l *logBuffer) all() []string {
 
 // TestAccessLog checks that the log is off by default, records the request and its row, omits the
 // query, and supports sampling.
-func TestAccessLog(t *testing.T) { onBothPaths(t, testAccessLog) }
+func TestAccessLog(t *testing.T) { forEachPlainPair(t, testAccessLog) }
 
-func testAccessLog(t *testing.T, via requestPath) {
+func testAccessLog(t *testing.T, pp protocolPair) {
 	for _, c := range []struct{ every, requests, want int }{{0, 5, 0}, {1, 5, 5}, {3, 10, 3}} {
 		out := &logBuffer{}
 		var seen sync.Map // request IDs that the row received
-		p := startWithLog(t, via, c.every, out, nil, actsTable(1, startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
+		row := pp.startRow(t, 1, func(_ http.ResponseWriter, r *http.Request) {
 			seen.Store(r.Header.Get("X-Request-Id"), true)
-		})))
+		})
+		p := startWithLog(t, c.every, out, nil, actsTable(1, row))
 		for range c.requests {
-			doRequest(t, "POST", p.url+"/api/v1/acts?token=s3cr3t", "x")
+			pp.do(t, "POST", p.url+"/api/v1/acts?token=s3cr3t", "x")
 		}
 		p.stop() // flushes the log
 		got := out.all()
@@ -93,7 +94,7 @@ func (w *blockedWriter) Write(b []byte) (int, error) {
 func TestBlockedAccessLogDoesNotDelayRequests(t *testing.T) {
 	h := &blockedWriter{entered: make(chan struct{}), release: make(chan struct{})}
 	registry := prometheus.NewRegistry()
-	p := startWithLog(t, requestPath{}, 1, h, registry, actsTable(1, startBackend(t, 1, nil)))
+	p := startWithLog(t, 1, h, registry, actsTable(1, startBackend(t, 1, nil)))
 	defer close(h.release)
 	const more = 50
 	for range 1 + accessLogBuffer + more {
@@ -106,12 +107,12 @@ func TestBlockedAccessLogDoesNotDelayRequests(t *testing.T) {
 	awaitStop(t, p)
 }
 
-func startWithLog(t *testing.T, via requestPath, every int, w io.Writer, registry *prometheus.Registry, table Table) *testProxy {
+func startWithLog(t *testing.T, every int, w io.Writer, registry *prometheus.Registry, table Table) *testProxy {
 	t.Helper()
 	cfg := Config{AccessLog: every}
 	if registry != nil {
 		cfg.Registry = registry
 	}
 	cfg.Logger = slog.New(slog.NewJSONHandler(w, nil))
-	return via.startWithConfig(t, cfg, table)
+	return startWithConfig(t, cfg, table)
 }

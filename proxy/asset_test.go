@@ -205,7 +205,7 @@ func TestAssetRetriesAreSpreadAndMoveNoStickyClient(t *testing.T) {
 	})
 }
 
-// The following tests check on real connections that each request path follows those rules.
+// The following tests check on real connections that each pair of protocols follows those rules.
 
 // twoBuilds returns a table in which every request goes to first, because second gets no turns.
 func (pp protocolPair) twoBuilds(t *testing.T, first, second http.HandlerFunc) Table {
@@ -272,7 +272,6 @@ func TestFirstResponseSurvivesFailedAssetRetry(t *testing.T) {
 	fail := func(w http.ResponseWriter, r *http.Request) { failures[r.URL.Path](w, r) }
 
 	forEachProtocolPair(t, func(t *testing.T, pp protocolPair) {
-		t.Parallel()
 		table := pp.twoBuilds(t, serveLargePage, fail)
 		c := pp.start(t, Config{}, table)
 
@@ -304,7 +303,7 @@ func TestAssetRetryReusesConnections(t *testing.T) {
 		}
 	}
 	var pp protocolPair
-	c := pp.start(t, Config{}, pp.twoBuilds(t, counted(http.NotFound), counted(serveScript)))
+	c := pp.start(t, Config{}, withKeepAlive(pp.twoBuilds(t, counted(http.NotFound), counted(serveScript))))
 
 	for range 5 {
 		c.get(t, "/a.js")
@@ -319,10 +318,10 @@ func TestAssetRetryReusesConnections(t *testing.T) {
 }
 
 func TestRetriedAssetIsLoggedAndReportedOnce(t *testing.T) {
-	onBothPaths(t, func(t *testing.T, via requestPath) {
+	forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
 		log := &logBuffer{}
-		p := startWithLog(t, via, 1, log, nil, protocolPair{}.twoBuilds(t, http.NotFound, serveScript))
-		doRequest(t, "GET", p.url+"/a.js", "")
+		p := startWithLog(t, 1, log, nil, pp.twoBuilds(t, http.NotFound, serveScript))
+		pp.do(t, "GET", p.url+"/a.js", "")
 		p.stop() // flushes the log
 
 		if lines := log.all(); len(lines) != 1 || !strings.Contains(lines[0], `"status":200`) {

@@ -68,82 +68,71 @@ func TestCertificatePrecedence(t *testing.T) {
 // requests redirected, only for names with a valid certificate, and never for liveness checks or
 // ACME challenges.
 func TestAddingTLSListenerEnablesRedirects(t *testing.T) {
-	for _, netHTTP := range []bool{false, true} {
-		table := actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "service "+r.URL.Path) }))
-		table.TLS = &TLSMaterial{
-			Certificates: []Certificate{
-				certificateOf(t, false, 2, time.Hour, "acme.example"),
-				certificateOf(t, false, 3, -time.Hour, "old.example"),
-			},
-			KeyAuthorizations: map[string]string{"tok": "tok.thumb"},
-		}
-		p := startProxyWith(t, Config{Node: "n1"}, &turnCounter{}, table)
-		c := http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
-		defer c.CloseIdleConnections()
-		send := func(host, path, want string, header ...string) {
-			t.Helper()
-			r, err := http.NewRequest(http.MethodGet, p.url+path, nil)
-			if err != nil {
-				t.Fatal(err)
-			}
-			r.Host = host
-			for i := 0; i < len(header); i += 2 {
-				r.Header.Set(header[i], header[i+1])
-			}
-			resp, err := c.Do(r)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer resp.Body.Close()
-			b, err := io.ReadAll(resp.Body)
-			if got := strings.TrimSpace(resp.Status[:4] + resp.Header.Get("Location") + string(b)); err != nil || got != want {
-				t.Errorf("net/http %v, %s%s: %q, %v, want %q", netHTTP, host, path, got, err, want)
-			}
-		}
-		send("acme.example", "/x", "200 service /x")
-		l, err := Listen(t.Context(), "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		secure, err := NewTLSListener(l, "", "", nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := p.AddListener(t.Context(), secure); err != nil {
-			t.Fatal(err)
-		}
-		testutil.WaitFor(t, "the TLS listener is registered", func() bool { return p.tlsEndpoint.Load() != nil })
-		_, port, err := net.SplitHostPort(l.Addr().String())
-		if err != nil {
-			t.Fatal(err)
-		}
-		send("Acme.example:80", "/x%2Fy?q=%31&r", "308 https://acme.example:"+port+"/x%2Fy?q=%31&r")
-		send("acme.example", "/x", "200 service /x", "X-Forwarded-Proto", "https")
-		send("old.example", "/x", "200 service /x")
-		send("other.example", "/x", "200 service /x")
-		send("acme.example", alivePath, "200")
-		send("acme.example", acmeChallengePath+"tok", "200 tok.thumb")
-		send("other.example", acmeChallengePath+"tok", "200 tok.thumb")
-		send("acme.example", acmeChallengePath+"other", "200 service "+acmeChallengePath+"other")
+	forEachPlainPair(t, testAddingTLSListenerEnablesRedirects)
+}
 
-		conn, err := tls.Dial("tcp", l.Addr().String(), &tls.Config{ServerName: "acme.example", InsecureSkipVerify: true})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if n := conn.ConnectionState().PeerCertificates[0].SerialNumber.Int64(); n != 2 {
-			t.Errorf("certificate = %d, want 2", n)
-		}
-		conn.Close()
-		if _, err := tls.Dial("tcp", l.Addr().String(), &tls.Config{ServerName: "other.example", InsecureSkipVerify: true}); err == nil ||
-			!strings.Contains(err.Error(), "unrecognized name") {
-			t.Errorf("a name without a certificate: %v", err)
-		}
-		p.SetTable(actsTable(2))
-		testutil.WaitFor(t, "the last certificate is removed", func() bool {
-			_, err := p.selectCertificate("acme.example", nil)
-			return err == nil && p.routing.Load().certs == nil
-		})
+func testAddingTLSListenerEnablesRedirects(t *testing.T, pp protocolPair) {
+	table := actsTable(1, pp.startRow(t, 1, func(w http.ResponseWriter, r *http.Request) {
+		io.WriteString(w, "service "+r.URL.Path)
+	}))
+	table.TLS = &TLSMaterial{
+		Certificates: []Certificate{
+			certificateOf(t, false, 2, time.Hour, "acme.example"),
+			certificateOf(t, false, 3, -time.Hour, "old.example"),
+		},
+		KeyAuthorizations: map[string]string{"tok": "tok.thumb"},
 	}
+	p := startProxyWith(t, Config{Node: "n1"}, &turnCounter{}, table)
+	send := func(host, path, want string, header ...string) {
+		t.Helper()
+		resp, body := pp.do(t, "GET", p.url+path, "", append(header, "Host", host)...)
+		if got := strings.TrimSpace(resp.Status[:4] + resp.Header.Get("Location") + body); got != want {
+			t.Errorf("%s%s: %q, want %q", host, path, got, want)
+		}
+	}
+	send("acme.example", "/x", "200 service /x")
+	l, err := Listen(t.Context(), "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	secure, err := NewTLSListener(l, "", "", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := p.AddListener(t.Context(), secure); err != nil {
+		t.Fatal(err)
+	}
+	testutil.WaitFor(t, "the TLS listener is registered", func() bool { return p.tlsEndpoint.Load() != nil })
+	_, port, err := net.SplitHostPort(l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	send("Acme.example:80", "/x%2Fy?q=%31&r", "308 https://acme.example:"+port+"/x%2Fy?q=%31&r")
+	send("acme.example", "/x", "200 service /x", "X-Forwarded-Proto", "https")
+	send("old.example", "/x", "200 service /x")
+	send("other.example", "/x", "200 service /x")
+	send("acme.example", alivePath, "200")
+	send("acme.example", acmeChallengePath+"tok", "200 tok.thumb")
+	send("other.example", acmeChallengePath+"tok", "200 tok.thumb")
+	send("acme.example", acmeChallengePath+"other", "200 service "+acmeChallengePath+"other")
+
+	conn, err := tls.Dial("tcp", l.Addr().String(), &tls.Config{ServerName: "acme.example", InsecureSkipVerify: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if n := conn.ConnectionState().PeerCertificates[0].SerialNumber.Int64(); n != 2 {
+		t.Errorf("certificate = %d, want 2", n)
+	}
+	conn.Close()
+	if _, err := tls.Dial("tcp", l.Addr().String(), &tls.Config{ServerName: "other.example", InsecureSkipVerify: true}); err == nil ||
+		!strings.Contains(err.Error(), "unrecognized name") {
+		t.Errorf("a name without a certificate: %v", err)
+	}
+	p.SetTable(actsTable(2))
+	testutil.WaitFor(t, "the last certificate is removed", func() bool {
+		_, err := p.selectCertificate("acme.example", nil)
+		return err == nil && p.routing.Load().certs == nil
+	})
 }
 
 // TestRedirectModes checks that certificate files alone only cause redirects in the always mode.

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/testkit/testutil"
-
 	"github.com/prometheus/client_golang/prometheus"
+
+	"orch/scripts/testkit/testutil"
 )
 
 // dialAndGet opens a connection and completes one request on it.
@@ -59,21 +59,24 @@ func TestConnectionsAreBounded(t *testing.T) {
 }
 
 // TestInFlightRequestsAreBounded checks MaxInFlight and MaxQueue. A request beyond both gets a 503.
-func TestInFlightRequestsAreBounded(t *testing.T) { onBothPaths(t, testInFlightRequestsAreBounded) }
+func TestInFlightRequestsAreBounded(t *testing.T) {
+	forEachPlainPair(t, testInFlightRequestsAreBounded)
+}
 
-func testInFlightRequestsAreBounded(t *testing.T, via requestPath) {
+func testInFlightRequestsAreBounded(t *testing.T, pp protocolPair) {
 	entered, release := make(chan struct{}, 16), make(chan struct{})
-	row := startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
+	row := pp.startRow(t, 1, func(_ http.ResponseWriter, r *http.Request) {
 		entered <- struct{}{}
 		<-release
 	})
 	registry := prometheus.NewRegistry()
-	p := via.startWithConfig(t, Config{MaxInFlight: 2, MaxQueue: 1, Hold: testTimeout, Registry: registry}, untimedTable(row))
+	table := untimedTable(row)
+	p := startWithConfig(t, Config{MaxInFlight: 2, MaxQueue: 1, Hold: testTimeout, Registry: registry}, table)
 	var wg sync.WaitGroup
 	responses := make(chan int, 16)
 	send := func() {
 		wg.Go(func() {
-			resp, err := testClient(t).Get(p.url + "/")
+			resp, err := pp.client(t).Get(p.url + "/")
 			if err != nil {
 				responses <- 0
 				return
@@ -88,7 +91,7 @@ func testInFlightRequestsAreBounded(t *testing.T, via requestPath) {
 	await(t, entered, "the second request")
 	send()
 	awaitMetrics(t, registry, `orch_proxy_waiting{service="acts"} 1`, `orch_proxy_in_flight{generation="1",number="1",service="acts"} 2`)
-	resp, body := doRequest(t, "GET", p.url+"/", "")
+	resp, body := pp.do(t, "GET", p.url+"/", "")
 	if resp.StatusCode != 503 || resp.Header.Get("Retry-After") == "" || !strings.Contains(body, "busy") {
 		t.Errorf("with a full queue: response = %s %s, want 503 with Retry-After", resp.Status, body)
 	}

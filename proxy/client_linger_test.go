@@ -58,12 +58,12 @@ func TestEarlyResponseReachesClientThatIsStillWriting(t *testing.T) {
 		"by the container": {16 << 20, withLength, "the container's limit"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			table := untimedTable(startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+			table := withoutBuffer(untimedTable(startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 				if r.ContentLength < 0 {
 					io.Copy(io.Discard, r.Body)
 				}
 				http.Error(w, "the container's limit", http.StatusRequestEntityTooLarge)
-			}))
+			})))
 			table.Services[0].MaxBody = c.limit
 			conn := dialProxy(t, startProxy(t, "n1", &turnCounter{}, table))
 			if _, err := io.WriteString(conn, "POST / HTTP/1.1\r\nHost: h\r\n"+c.rest); err != nil {

@@ -14,10 +14,10 @@ import (
 	"testing"
 	"time"
 
-	"orch/scripts/testkit/testutil"
-
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sys/unix"
+
+	"orch/scripts/testkit/testutil"
 )
 
 // TestDrainAbortsStalledRequests checks that shutdown does not wait for a request that is stalled
@@ -38,7 +38,7 @@ func TestDrainAbortsStalledRequests(t *testing.T) {
 				entered <- struct{}{}
 				<-release
 			})
-			p := startWithConfig(t, Config{DrainTimeout: 200 * time.Millisecond}, untimedTable(row))
+			p := startWithConfig(t, Config{DrainTimeout: 200 * time.Millisecond}, withoutBuffer(untimedTable(row)))
 			c := dialProxy(t, p)
 			c.send(sent)
 			await(t, entered, "the request")
@@ -76,10 +76,11 @@ func TestSlowReaderDoesNotBreakUpstreamConnection(t *testing.T) {
 	body := string(randomBytes(10_000))
 	var served atomic.Int64
 	goneAfter := 3 * time.Second // the row must always respond faster than this, even on a busy machine
-	p := startWithConfig(t, Config{HalfCloseTimeout: goneAfter}, untimedTable(startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) {
+	row := startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) {
 		served.Add(1)
 		io.WriteString(w, body)
-	})))
+	})
+	p := startWithConfig(t, Config{HalfCloseTimeout: goneAfter}, withKeepAlive(untimedTable(row)))
 	c := dialProxy(t, p)
 	c.SetReadBuffer(64 << 10)
 	c.send(strings.Repeat(getRequest, responses))

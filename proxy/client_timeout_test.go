@@ -121,7 +121,7 @@ func TestCallByNameMayBeSlow(t *testing.T) {
 		HeaderTimeout: slowClientLimit, BodyTimeout: slowClientLimit, MinBodyAfter: time.Millisecond, MinBodyRate: 1 << 20,
 	}
 
-	forEachForwardingPath(t, func(t *testing.T, pp protocolPair) {
+	forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
 		table := untimedTable(pp.startRow(t, 1, respondWithBodySize))
 		table.Services[0].Timeout = testTimeout
 		c := pp.startCallByName(t, cfg, table)
@@ -136,7 +136,7 @@ func TestCallByNameMayBeSlow(t *testing.T) {
 func TestContainerMayReadLateWithinItsTimeout(t *testing.T) {
 	const size = 32 << 20 // more than the sockets can buffer
 
-	forEachForwardingPath(t, func(t *testing.T, pp protocolPair) {
+	forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
 		mayRead := make(chan struct{})
 		table := untimedTable(pp.startRow(t, 1, func(w http.ResponseWriter, r *http.Request) {
 			<-mayRead
@@ -157,12 +157,13 @@ func TestContainerMayReadLateWithinItsTimeout(t *testing.T) {
 
 // TestEarlyResponseComesBeforeTheReset relies on the delay as a lower bound only.
 func TestEarlyResponseComesBeforeTheReset(t *testing.T) {
-	for _, pp := range []protocolPair{{clientHTTP2: true}, {clientHTTP2: true, rowHTTP2: true}} {
-		c := pp.start(t, Config{}, untimedTable(pp.startRow(t, 1, func(w http.ResponseWriter, _ *http.Request) {
+	forEachHTTP2Client(t, func(t *testing.T, pp protocolPair) {
+		row := pp.startRow(t, 1, func(w http.ResponseWriter, _ *http.Request) {
 			http.NewResponseController(w).EnableFullDuplex()
 			w.Header().Set("Connection", "close")
 			io.WriteString(w, "no")
-		})))
+		})
+		c := pp.start(t, Config{}, withoutBuffer(untimedTable(row)))
 
 		upload, more := io.Pipe()
 		defer more.Close()
@@ -171,9 +172,9 @@ func TestEarlyResponseComesBeforeTheReset(t *testing.T) {
 		start := time.Now()
 		got := readText(t, c.send(t, "POST", "/", upload).Body)
 		if took := time.Since(start); got != "no" || took < streamResetDelay {
-			t.Errorf("%+v: the stream ended after %v with %q, want the response and at least %v", pp, took, got, streamResetDelay)
+			t.Errorf("the stream ended after %v with %q, want the response and at least %v", took, got, streamResetDelay)
 		}
-	}
+	})
 }
 
 type readerFunc func([]byte) (int, error)

@@ -9,7 +9,9 @@ import (
 )
 
 // TestBrowsersGetHTMLErrorPage checks that page loads get HTML while all other requests get JSON.
-func TestBrowsersGetHTMLErrorPage(t *testing.T) {
+func TestBrowsersGetHTMLErrorPage(t *testing.T) { forEachPlainPair(t, testBrowsersGetHTMLErrorPage) }
+
+func testBrowsersGetHTMLErrorPage(t *testing.T, pp protocolPair) {
 	const browserAccept = "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8"
 	for _, c := range []struct {
 		method, path, accept string
@@ -24,40 +26,37 @@ func TestBrowsersGetHTMLErrorPage(t *testing.T) {
 		{"GET", "/elsewhere", browserAccept, 404, "There is no such page"},
 		{"HEAD", "/elsewhere", browserAccept, 404, ""},
 	} {
-		for _, native := range []bool{true, false} {
-			table := actsTable(1)
-			if c.code == http.StatusNotFound {
-				table.Services = nil
-			}
-			p := startProxyWith(t, Config{Node: "n1", Hold: time.Millisecond}, &turnCounter{}, table)
-			r, err := http.NewRequest(c.method, p.url+c.path, nil)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if c.accept != "" {
-				r.Header.Set("Accept", c.accept)
-			}
-			a, err := testClient(t).Do(r)
-			if err != nil {
-				t.Fatal(err)
-			}
-			body, err := io.ReadAll(a.Body)
-			a.Body.Close()
-			page := strings.HasPrefix(a.Header.Get("Content-Type"), "text/html")
-			if err != nil || a.StatusCode != c.code || !strings.Contains(string(body), c.want) ||
-				c.method != "HEAD" && page != strings.HasPrefix(string(body), "<!doctype") {
-				t.Errorf("native path %t, %s %s for %q: %d %v %q, %v",
-					native, c.method, c.path, c.accept, a.StatusCode, a.Header, body, err)
-			}
+		table := actsTable(1)
+		if c.code == http.StatusNotFound {
+			table.Services = nil
+		}
+		p := startProxyWith(t, Config{Node: "n1", Hold: time.Millisecond}, &turnCounter{}, table)
+		r, err := http.NewRequest(c.method, p.url+c.path, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if c.accept != "" {
+			r.Header.Set("Accept", c.accept)
+		}
+		a, err := pp.client(t).Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		body, err := io.ReadAll(a.Body)
+		a.Body.Close()
+		page := strings.HasPrefix(a.Header.Get("Content-Type"), "text/html")
+		if err != nil || a.StatusCode != c.code || !strings.Contains(string(body), c.want) ||
+			c.method != "HEAD" && page != strings.HasPrefix(string(body), "<!doctype") {
+			t.Errorf("%s %s for %q: %d %v %q, %v", c.method, c.path, c.accept, a.StatusCode, a.Header, body, err)
 		}
 	}
 }
 
 func TestBrowserGetsWaitingPageAfterCrash(t *testing.T) {
-	onBothPaths(t, testBrowserGetsWaitingPageAfterCrash)
+	forEachPlainPair(t, testBrowserGetsWaitingPageAfterCrash)
 }
 
-func testBrowserGetsWaitingPageAfterCrash(t *testing.T, via requestPath) {
+func testBrowserGetsWaitingPageAfterCrash(t *testing.T, pp protocolPair) {
 	const own = `{"error":"from the container"}`
 	for _, c := range []struct {
 		name, accept string
@@ -69,7 +68,7 @@ func testBrowserGetsWaitingPageAfterCrash(t *testing.T, via requestPath) {
 		{"API client", "*/*", false, 500, own},
 		{"browser, 500 without a crash", "text/html,*/*", true, 500, own},
 	} {
-		only := startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+		only := pp.startRow(t, 1, func(w http.ResponseWriter, r *http.Request) {
 			if !c.healthy || r.URL.Path != defaultHealthPath {
 				http.Error(w, own, http.StatusInternalServerError)
 			}
@@ -83,7 +82,7 @@ func testBrowserGetsWaitingPageAfterCrash(t *testing.T, via requestPath) {
 			t.Fatal(err)
 		}
 		r.Header.Set("Accept", c.accept)
-		resp, err := testClient(t).Do(r)
+		resp, err := pp.client(t).Do(r)
 		if err != nil {
 			t.Fatal(err)
 		}

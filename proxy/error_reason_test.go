@@ -16,6 +16,7 @@ func recordsOf(cfg *Config) <-chan RecordedRequest {
 	recorded := make(chan RecordedRequest, 100)
 	cfg.RecordRequest = func(r RecordedRequest) {
 		r.Method, r.Host, r.Target = strings.Clone(r.Method), strings.Clone(r.Host), strings.Clone(r.Target)
+		r.ID = strings.Clone(r.ID)
 		recorded <- r
 	}
 	return recorded
@@ -38,6 +39,7 @@ func wantReason(t *testing.T, recorded <-chan RecordedRequest, status int, setti
 func TestEveryLimitThatRefusesHasAReason(t *testing.T) {
 	refusesNothing := map[limitKind]bool{ // their requests go on, or end for another reason
 		limitIdle: true, limitQuietTime: true, limitDial: true, limitRetry: true, limitEncoders: true,
+		limitBuffer: true,
 	}
 	for limit := noLimit + 1; limit < numLimits; limit++ {
 		if namesSetting := strings.HasSuffix(limitReasons[limit], ")"); namesSetting == refusesNothing[limit] {
@@ -65,7 +67,7 @@ func TestRefusalsNameTheirSetting(t *testing.T) {
 		{"(hosts)", "/", 404, "", func(s *Service) { s.Routes = []string{"shop.example/"} }},
 	}
 
-	forEachForwardingPath(t, func(t *testing.T, pp protocolPair) {
+	forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
 		row := pp.startRow(t, 1, func(http.ResponseWriter, *http.Request) {})
 		for _, c := range cases {
 			table := untimedTable(row)
@@ -152,7 +154,7 @@ func TestCutResponsesHaveAReason(t *testing.T) {
 		}
 	}
 
-	forEachForwardingPath(t, func(t *testing.T, pp protocolPair) {
+	forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
 		request := func(cfg Config, serve http.HandlerFunc) (*http.Response, <-chan RecordedRequest) {
 			recorded := recordsOf(&cfg)
 			return pp.start(t, cfg, untimedTable(pp.startRow(t, 1, serve))).send(t, "GET", "/", nil), recorded
@@ -176,7 +178,7 @@ func TestCutResponsesHaveAReason(t *testing.T) {
 }
 
 func TestOrdinaryRequestsHaveNoReason(t *testing.T) {
-	forEachForwardingPath(t, func(t *testing.T, pp protocolPair) {
+	forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
 		table := untimedTable(pp.startRow(t, 1, func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/stream" {
 				http.NewResponseController(w).Flush()

@@ -80,7 +80,8 @@ func TestRequestAllocatesNothing(t *testing.T) {
 		"pipelined":  "GET /a HTTP/1.1\r\nHost: h\r\n\r\nGET /b HTTP/1.1\r\nHost: h\r\n\r\n",
 		"asset":      "GET /assets/App.JS HTTP/1.1\r\nHost: h\r\n\r\n",
 	} {
-		p := startProxy(t, "n1", &turnCounter{}, actsTable(1, fixedResponseRow(t, 1), fixedResponseRow(t, 2), fixedResponseRow(t, 3)))
+		table := actsTable(1, fixedResponseRow(t, 1), fixedResponseRow(t, 2), fixedResponseRow(t, 3))
+		p := startProxy(t, "n1", &turnCounter{}, withKeepAlive(table)) // whatever rate this machine reaches
 		roundTrip := requestRepeater(t, p, request)
 		for range 2000 {
 			roundTrip()
@@ -120,7 +121,8 @@ func TestPickAllocatesNothing(t *testing.T) {
 // BenchmarkRequest measures a whole request over loopback, with the client, proxy and row in this
 // process.
 func BenchmarkRequest(b *testing.B) {
-	p := startProxy(b, "n1", &turnCounter{}, actsTable(1, fixedResponseRow(b, 1), fixedResponseRow(b, 2), fixedResponseRow(b, 3)))
+	table := actsTable(1, fixedResponseRow(b, 1), fixedResponseRow(b, 2), fixedResponseRow(b, 3))
+	p := startProxy(b, "n1", &turnCounter{}, withKeepAlive(table))
 	roundTrip := requestRepeater(b, p, "GET /api/v1/photos HTTP/1.1\r\nHost: h\r\nUser-Agent: bench\r\nAccept: */*\r\nCookie: a=b\r\n\r\n")
 	for range 100 {
 		roundTrip()

@@ -28,58 +28,44 @@ import (
 func TestBodyLimitsEndWhenResponseStarts(t *testing.T) {
 	pause := 200 * time.Millisecond
 	cfg := Config{BodyTimeout: pause, MinBodyRate: 1000, MinBodyAfter: time.Second}
-	for name, start := range map[string]func(*testing.T, Table) (*testProxy, *http.Client){
-		"native": func(t *testing.T, table Table) (*testProxy, *http.Client) {
-			tr := &http.Transport{}
-			t.Cleanup(tr.CloseIdleConnections)
-			return startWithConfig(t, cfg, table), &http.Client{Transport: tr, Timeout: testTimeout}
-		},
-		"HTTP/2": func(t *testing.T, table Table) (*testProxy, *http.Client) {
-			p, addr := startTLSWithConfig(t, cfg, table)
-			t.Cleanup(p.stop)
-			p.url = "https://" + addr
-			return p, http2Client(t)
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			resume := make(chan struct{})
-			p, client := start(t, untimedTable(startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
-				http.NewResponseController(w).EnableFullDuplex()
-				w.WriteHeader(http.StatusOK)
+	forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
+		resume := make(chan struct{})
+		row := pp.startRow(t, 1, func(w http.ResponseWriter, r *http.Request) {
+			http.NewResponseController(w).EnableFullDuplex()
+			w.WriteHeader(http.StatusOK)
+			w.(http.Flusher).Flush()
+			<-resume
+			for b := make([]byte, 1); ; {
+				n, err := r.Body.Read(b)
+				w.Write(b[:n])
 				w.(http.Flusher).Flush()
-				<-resume
-				for b := make([]byte, 1); ; {
-					n, err := r.Body.Read(b)
-					w.Write(b[:n])
-					w.(http.Flusher).Flush()
-					if err != nil {
-						return
-					}
+				if err != nil {
+					return
 				}
-			})))
-			body, sent := io.Pipe()
-			go io.WriteString(sent, "a")
-			resp, err := client.Post(p.url, "text/plain", body)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer resp.Body.Close()
-			awaitSweep(t, p.Proxy, 6*pause) // past the limits that must not apply
-			close(resume)
-			var got [3]byte
-			for i, next := range []string{"b", "c", ""} {
-				if _, err := io.ReadFull(resp.Body, got[i:i+1]); err != nil {
-					t.Fatalf("unexpected data %q, %v", got[:i], err)
-				}
-				io.WriteString(sent, next)
-			}
-			sent.Close()
-			if b, err := io.ReadAll(resp.Body); err != nil || string(got[:])+string(b) != "abc" {
-				t.Errorf("echo = %q and %q, %v, want abc", got, b, err)
 			}
 		})
-	}
+		p := startWithConfig(t, cfg, withoutBuffer(untimedTable(row)))
+		body, sent := io.Pipe()
+		go io.WriteString(sent, "a")
+		resp, err := pp.client(t).Post(p.url, "text/plain", body)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		awaitSweep(t, p.Proxy, 6*pause) // past the limits that must not apply
+		close(resume)
+		var got [3]byte
+		for i, next := range []string{"b", "c", ""} {
+			if _, err := io.ReadFull(resp.Body, got[i:i+1]); err != nil {
+				t.Fatalf("unexpected data %q, %v", got[:i], err)
+			}
+			io.WriteString(sent, next)
+		}
+		sent.Close()
+		if b, err := io.ReadAll(resp.Body); err != nil || string(got[:])+string(b) != "abc" {
+			t.Errorf("echo = %q and %q, %v, want abc", got, b, err)
+		}
+	})
 }
 
 // shrinkSocketBuffers minimizes a socket's kernel buffers.
@@ -125,7 +111,10 @@ func TestUpstreamThatStopsReadingDoesNotBlockClient(t *testing.T) {
 		<-ended
 	})
 	defer close(ended)
-	p := startProxyWith(t, Config{Node: "n1"}, &turnCounter{}, untimedTable(row), func(p *Proxy) { p.dialer.Control = shrinkSocketBuffers })
+	table := withoutBuffer(withKeepAlive(untimedTable(row)))
+	p := startProxyWith(t, Config{Node: "n1"}, &turnCounter{}, table, func(p *Proxy) {
+		p.dialer.Control = shrinkSocketBuffers
+	})
 	c := dialProxy(t, p)
 	body := randomBytes(rest + copySize - 1)
 	c.send(header(len(body)) + string(body))
@@ -183,10 +172,10 @@ func randomBytes(n int) []byte {
 }
 
 // TestLargeBodies checks both directions, with fixed-length and chunked framing.
-func TestLargeBodies(t *testing.T) { onBothPaths(t, testLargeBodies) }
+func TestLargeBodies(t *testing.T) { forEachPlainPair(t, testLargeBodies) }
 
-func testLargeBodies(t *testing.T, via requestPath) {
-	p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+func testLargeBodies(t *testing.T, pp protocolPair) {
+	row := pp.startRow(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		b, err := io.ReadAll(r.Body)
 		if err != nil {
 			w.WriteHeader(http.StatusBadRequest)
@@ -196,7 +185,8 @@ func testLargeBodies(t *testing.T, via requestPath) {
 			w.(http.Flusher).Flush() // makes the response chunked too
 		}
 		w.Write(b)
-	})))
+	})
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, row))
 	for _, size := range []int{1, spliceThreshold - 1, spliceThreshold + 1, 100_000, 1 << 20} {
 		body := randomBytes(size)
 		for _, chunked := range []bool{false, true} {
@@ -204,7 +194,7 @@ func testLargeBodies(t *testing.T, via requestPath) {
 			if chunked {
 				r = io.MultiReader(r)
 			}
-			resp, err := testClient(t).Post(p.url+"/x", "text/plain", r)
+			resp, err := pp.client(t).Post(p.url+"/x", "text/plain", r)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -215,7 +205,7 @@ func testLargeBodies(t *testing.T, via requestPath) {
 			}
 		}
 	}
-	testClient(t).CloseIdleConnections()
+	pp.client(t).CloseIdleConnections()
 }
 
 // TestSlowReaderIsNotIdle uses a client that reads steadily, but so slowly that the kernel accepts

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"errors"
-
 	"io"
 	"net"
 	"net/http"
@@ -84,7 +83,7 @@ func comparableFields(r *http.Request) string {
 
 // proxyPair is the proxy and referenceProxy, each in front of its own recordingRow.
 type proxyPair struct {
-	nativeAddr    string
+	orchAddrs     [2]string // without and with Service.Buffer
 	reference     *memListener
 	rows          [2]*recordingRow
 	exchangeCount int
@@ -101,9 +100,13 @@ func newProxyPair(f testing.TB) *proxyPair {
 		})
 	}
 
-	table := Table{Index: 1, Services: []Service{{Name: "acts", Routes: []string{"/"}, Mode: "leased", Rows: rows[:1]}}}
-	p := startProxyWith(f, Config{Node: "n1", Hold: time.Millisecond}, &turnCounter{}, table)
-	pair.nativeAddr = strings.TrimPrefix(p.url, "http://")
+	var p *testProxy
+	for i, buffer := range []bool{false, true} {
+		// Connections to the row are kept, so that leftover bytes would show up in the next request.
+		service := Service{Name: "acts", Routes: []string{"/"}, Mode: "leased", Rows: rows[:1], Buffer: buffer}
+		p = startWithConfig(f, Config{Hold: time.Millisecond}, Table{Index: 1, Services: []Service{service}})
+		pair.orchAddrs[i] = strings.TrimPrefix(p.url, "http://")
+	}
 
 	transport := &http.Transport{DisableCompression: true}
 	server := &http.Server{Handler: referenceProxy(p.Proxy, rows[1].Addr, transport), MaxHeaderBytes: maxHeaderBytes}
@@ -117,7 +120,7 @@ func newProxyPair(f testing.TB) *proxyPair {
 	return pair
 }
 
-// exchangeResult is the outcome of a client's input on one path.
+// exchangeResult is the outcome of a client's input to one of them.
 type exchangeResult struct {
 	seen       []parsedMessage
 	bad        []string
@@ -125,22 +128,22 @@ type exchangeResult struct {
 	rejections int // error responses from the proxy itself
 }
 
-func (p *proxyPair) sendToBoth(t testing.TB, b []byte) (native, reference exchangeResult) {
+func (p *proxyPair) sendToBoth(t testing.TB, b []byte) (orch, reference exchangeResult) {
 	t.Helper()
 	// Use a different loopback address each time, or closed connections would exhaust its ports.
 	p.exchangeCount++
 	from := net.IPv4(127, 1, byte(p.exchangeCount>>8), byte(p.exchangeCount))
-	native.responses = sendAndHalfClose(t, from, p.nativeAddr, b)
-	native.seen, native.bad = p.rows[0].take()
+	orch.responses = sendAndHalfClose(t, from, p.orchAddrs[len(b)%2], b) // the same for the same input
+	orch.seen, orch.bad = p.rows[0].take()
 	var err error
 	if reference.responses, err = p.reference.serve(from, b); err != nil {
 		t.Fatal(err)
 	}
 	reference.seen, reference.bad = p.rows[1].take()
-	for _, c := range []*exchangeResult{&native, &reference} {
+	for _, c := range []*exchangeResult{&orch, &reference} {
 		c.rejections = len(errorStatusRE.FindAll(c.responses, -1))
 	}
-	return native, reference
+	return orch, reference
 }
 
 // sendAndHalfClose sends b, half-closes the connection, and reads until EOF.
@@ -161,7 +164,7 @@ func sendAndHalfClose(t testing.TB, from net.IP, addr string, b []byte) []byte {
 	return got
 }
 
-// requireSame checks that both rows received the same requests, unless the native path rejected one
+// requireSame checks that both rows received the same requests, unless orch rejected one
 // and stopped reading, or the difference is known.
 func (p *proxyPair) requireSame(t *testing.T, b []byte) {
 	t.Helper()
@@ -173,28 +176,29 @@ func (p *proxyPair) requireSame(t *testing.T, b []byte) {
 // compare returns the requests that reached the two rows differently.
 func (p *proxyPair) compare(t testing.TB, b []byte) (out []*comparison) {
 	t.Helper()
-	native, reference := p.sendToBoth(t, b)
-	if len(native.bad) > 0 || len(reference.bad) > 0 {
-		t.Fatalf("%q was forwarded in unparsable form: native %q, net/http %q", b, native.bad, reference.bad)
+	orch, reference := p.sendToBoth(t, b)
+	if len(orch.bad) > 0 || len(reference.bad) > 0 {
+		t.Fatalf("%q was forwarded in unparsable form: orch %q, net/http %q", b, orch.bad, reference.bad)
 	}
-	if n := bytes.Count(native.responses, []byte("HTTP/1.1 200 OK\r\n")); n != len(native.seen) {
-		t.Fatalf("%q: the row received %d requests, but the client got %d responses: %q", b, len(native.seen), n, native.responses)
+	if n := bytes.Count(orch.responses, []byte("HTTP/1.1 200 OK\r\n")); n != len(orch.seen) {
+		t.Fatalf("%q: the row received %d requests, but the client got %d responses: %q",
+			b, len(orch.seen), n, orch.responses)
 	}
-	for i := range max(len(native.seen), len(reference.seen)) {
+	for i := range max(len(orch.seen), len(reference.seen)) {
 		v := &comparison{in: b}
 		switch {
-		case i >= len(native.seen):
-			if native.rejections == 0 {
-				t.Fatalf("%q: the native path silently dropped a request; net/http forwarded %+v", b, reference.seen[i])
+		case i >= len(orch.seen):
+			if orch.rejections == 0 {
+				t.Fatalf("%q: orch silently dropped a request; net/http forwarded %+v", b, reference.seen[i])
 			}
-			return out // the native path may reject anything
+			return out // orch may reject anything
 		case i >= len(reference.seen):
-			if v.native, v.referenceErr = native.seen[i], errRejected; reference.rejections == 0 {
-				t.Fatalf("%q: net/http silently dropped a request; the native path forwarded %+v", b, native.seen[i])
+			if v.orch, v.referenceErr = orch.seen[i], errRejected; reference.rejections == 0 {
+				t.Fatalf("%q: net/http silently dropped a request; orch forwarded %+v", b, orch.seen[i])
 			}
 			return append(out, v)
 		}
-		if v.native, v.reference = native.seen[i], reference.seen[i]; v.native != v.reference {
+		if v.orch, v.reference = orch.seen[i], reference.seen[i]; v.orch != v.reference {
 			out = append(out, v)
 		}
 	}

@@ -60,13 +60,6 @@ func (c *optionClient) forwardingSeen(t *testing.T, host string, fields ...strin
 	return seen
 }
 
-// forEachForwardingPath covers the native path, HTTP/2 clients of it, and the net/http path.
-func forEachForwardingPath(t *testing.T, test func(*testing.T, protocolPair)) {
-	t.Run("http1", func(t *testing.T) { test(t, protocolPair{}) })
-	t.Run("http2 client", func(t *testing.T) { test(t, protocolPair{clientHTTP2: true}) })
-	t.Run("http2 container", func(t *testing.T) { test(t, protocolPair{clientHTTP2: true, rowHTTP2: true}) })
-}
-
 // startCallByName returns a client of the service's own address.
 func (pp protocolPair) startCallByName(t *testing.T, cfg Config, table Table) *optionClient {
 	table.Services[0].DiscoveryAddr = insideIP
@@ -98,7 +91,7 @@ func TestCallByNameKeepsItsForwardingHeaders(t *testing.T) {
 		"X-Forwarded-User", "ann", "X_Forwarded_Host", "forged", "Proxy", "http://forged/",
 	}
 
-	forEachForwardingPath(t, func(t *testing.T, pp protocolPair) {
+	forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
 		table := untimedTable(pp.startRow(t, 1, echoForwarding))
 		trustsLoopback := func(peer netip.Addr, service string) bool { return peer.IsLoopback() && service == "acts" }
 		c := pp.startCallByName(t, Config{TrustsCall: trustsLoopback}, table)
@@ -118,7 +111,7 @@ func TestCallByNameKeepsItsForwardingHeaders(t *testing.T) {
 }
 
 func TestRealIPAndPort(t *testing.T) {
-	forEachForwardingPath(t, func(t *testing.T, pp protocolPair) {
+	forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
 		table := untimedTable(pp.startRow(t, 1, echoForwarding))
 		direct := pp.start(t, Config{}, table)
 		proxied := pp.start(t, Config{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}}, table)
@@ -154,11 +147,7 @@ type visitorEntry struct {
 // trust every call by name.
 func startVisitorEntries(t testing.TB) (entries []visitorEntry) {
 	cfg := Config{TrustsCall: func(netip.Addr, string) bool { return true }}
-	pairs := []protocolPair{
-		{}, {secure: true}, {clientHTTP2: true}, {secure: true, clientHTTP2: true}, {clientHTTP2: true, rowHTTP2: true},
-	}
-
-	for _, pp := range pairs {
+	for _, pp := range protocolPairs {
 		table := untimedTable(pp.startRow(t, 1, echoForwarding))
 		table.Services[0].DiscoveryAddr = insideIP
 		c := pp.start(t, cfg, table)
@@ -217,7 +206,7 @@ func FuzzForgedForwarding(f *testing.F) {
 }
 
 func TestKeptConnectionLosesItsTrust(t *testing.T) {
-	forEachForwardingPath(t, func(t *testing.T, pp protocolPair) {
+	forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
 		var isolated atomic.Bool
 		var checks atomic.Int64
 		trusts := func(netip.Addr, string) bool {

@@ -19,16 +19,14 @@ import (
 // TestEarlyResponse uses a row that responds before it has read the body. The client must get the
 // whole response. Neither connection may be reused, because the rest of the body would be read as
 // the next request.
-func TestEarlyResponse(t *testing.T) { onBothPaths(t, testEarlyResponse) }
-
-func testEarlyResponse(t *testing.T, via requestPath) {
+func TestEarlyResponse(t *testing.T) {
 	for name, c := range map[string]struct{ framing, rest string }{
 		"a length": {"Content-Length: 43\r\n", "GET /hidden HTTP/1.1\r\nHost: h\r\n\r\n"},
 		"chunks":   {"Transfer-Encoding: chunked\r\n", "GET /hidden HTTP/1.1\r\nHost: h\r\n\r\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var conns atomic.Int64
-			p := via.startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
+			row := scriptedRow(t, 1, func(w *scriptedConn) {
 				if conns.Add(1) == 1 {
 					w.readHeader()
 					w.send("HTTP/1.1 413 Too Large\r\nContent-Length: 2\r\n\r\nno")
@@ -39,7 +37,8 @@ func testEarlyResponse(t *testing.T, via requestPath) {
 				if rest, _ := io.ReadAll(w.in); bytes.Contains(rest, []byte("/next")) {
 					t.Errorf("the connection was reused: %q", rest)
 				}
-			})))
+			})
+			p := startWithConfig(t, Config{}, withoutBuffer(withKeepAlive(untimedTable(row))))
 			w := dialProxy(t, p)
 			w.send("POST / HTTP/1.1\r\nHost: h\r\n" + c.framing + "\r\n")
 			if header := w.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 413 ") ||
@@ -63,8 +62,7 @@ func testEarlyResponse(t *testing.T, via requestPath) {
 }
 
 // TestLargeEarlyResponse is TestEarlyResponse with a body and response larger than any buffer, and
-// a client that pauses once the proxy has written everything. It only covers the native path,
-// because net/http closes half a second after its last write, however much the client has read.
+// a client that pauses once the proxy has written everything.
 func TestLargeEarlyResponse(t *testing.T) {
 	body := randomBytes(4 << 20)
 	table := untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
@@ -109,10 +107,6 @@ func TestLargeEarlyResponse(t *testing.T) {
 // TestTruncatedResponseIsDetectable checks that the client notices when a row dies in the middle of
 // a response, for every framing on either side.
 func TestTruncatedResponseIsDetectable(t *testing.T) {
-	onBothPaths(t, testTruncatedResponseIsDetectable)
-}
-
-func testTruncatedResponseIsDetectable(t *testing.T, via requestPath) {
 	part := strings.Repeat("x", 100_000)
 	for name, c := range map[string]struct{ version, head, part string }{
 		"by length":           {"1.1", "Content-Length: 1000000\r\n", part},
@@ -129,11 +123,8 @@ func testTruncatedResponseIsDetectable(t *testing.T, via requestPath) {
 				continue // a clean close is the normal end of such a response
 			}
 			t.Run(fmt.Sprintf("%s, reset %t", name, reset), func(t *testing.T) {
-				if via.netHTTP && c.version == "1.0" && !strings.Contains(c.head, "Length") {
-					testutil.NotApplicable(t, "net/http cannot reset a connection, and HTTP/1.0 has no other way to signal truncation")
-				}
 				arrived := make(chan struct{})
-				p := via.startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
+				p := startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
 					w.readHeader()
 					w.send("HTTP/1.1 200 OK\r\n" + c.head + "\r\n" + c.part)
 					<-arrived
@@ -160,9 +151,9 @@ func testTruncatedResponseIsDetectable(t *testing.T, via requestPath) {
 }
 
 // TestRowHalfCloses checks that a connection that the row closes after its response is not reused.
-func TestRowHalfCloses(t *testing.T) { onBothPaths(t, testRowHalfCloses) }
+func TestRowHalfCloses(t *testing.T) { forEachClientProtocol(t, testRowHalfCloses) }
 
-func testRowHalfCloses(t *testing.T, via requestPath) {
+func testRowHalfCloses(t *testing.T, pp protocolPair) {
 	for name, resp := range map[string]string{
 		"Connection: close": "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok",
 		"body until close":  "HTTP/1.1 200 OK\r\n\r\nok",
@@ -170,16 +161,16 @@ func testRowHalfCloses(t *testing.T, via requestPath) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			closed := make(chan struct{}, 3)
-			p := via.startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
+			p := startWithConfig(t, Config{}, withKeepAlive(untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
 				w.readHeader()
 				w.expect("hello")
 				w.send(resp)
 				w.CloseWrite()
 				w.expectEOF()
 				closed <- struct{}{}
-			})))
+			}))))
 			for range 3 {
-				resp, body := doRequest(t, "POST", p.url+"/", "hello")
+				resp, body := pp.do(t, "POST", p.url+"/", "hello")
 				if resp.StatusCode != 200 || body != "ok" {
 					t.Errorf("unexpected response %s %q", resp.Status, body)
 				}
@@ -191,10 +182,6 @@ func testRowHalfCloses(t *testing.T, via requestPath) {
 
 // TestClientDisconnectClosesUpstream covers a row that is responding, silent, or reading the body.
 func TestClientDisconnectClosesUpstream(t *testing.T) {
-	onBothPaths(t, testClientDisconnectClosesUpstream)
-}
-
-func testClientDisconnectClosesUpstream(t *testing.T, via requestPath) {
 	for name, c := range map[string]struct {
 		request string
 		row     func(w *scriptedConn, leave func())
@@ -233,13 +220,13 @@ func testClientDisconnectClosesUpstream(t *testing.T, via requestPath) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			left, ended := make(chan struct{}), make(chan struct{})
-			table := untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
+			table := withoutBuffer(untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
 				w.readHeader()
 				c.row(w, func() { close(left) })
 				close(ended)
-			}))
+			})))
 			registry := prometheus.NewRegistry()
-			p := via.startWithConfig(t, Config{HalfCloseTimeout: 100 * time.Millisecond, Registry: registry}, table)
+			p := startWithConfig(t, Config{HalfCloseTimeout: 100 * time.Millisecond, Registry: registry}, table)
 			w := dialProxy(t, p)
 			w.send(c.request)
 			await(t, left, "the request")
@@ -266,10 +253,8 @@ func testClientDisconnectClosesUpstream(t *testing.T, via requestPath) {
 }
 
 // TestResponseTrailers checks that trailers are forwarded to a client that sent TE: trailers.
-func TestResponseTrailers(t *testing.T) { onBothPaths(t, testResponseTrailers) }
-
-func testResponseTrailers(t *testing.T, via requestPath) {
-	p := via.startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
+func TestResponseTrailers(t *testing.T) {
+	p := startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
 		for w.readHeader() != "" {
 			w.send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nTrailer: X-Sum\r\n\r\n2\r\nok\r\n0\r\nX-Sum: 1\r\n\r\n")
 		}
@@ -289,7 +274,7 @@ func testResponseTrailers(t *testing.T, via requestPath) {
 		if err != nil || string(body) != "ok" {
 			t.Errorf("unexpected data %q, %v", body, err)
 		}
-		if got := resp.Trailer.Get("X-Sum"); wantsTrailers && got != "1" || !wantsTrailers && !via.netHTTP && got != "" {
+		if got := resp.Trailer.Get("X-Sum"); (wantsTrailers && got != "1") || (!wantsTrailers && got != "") {
 			t.Errorf("TE: trailers %t: trailer = %q", wantsTrailers, got)
 		}
 	}
@@ -310,11 +295,11 @@ func TestForbiddenTrailersAreDropped(t *testing.T) {
 }
 
 // TestRequestTrailers checks that trailers reach the row after the body.
-func TestRequestTrailers(t *testing.T) { onBothPaths(t, testRequestTrailers) }
+func TestRequestTrailers(t *testing.T) { forEachRowProtocol(t, testRequestTrailers) }
 
-func testRequestTrailers(t *testing.T, via requestPath) {
+func testRequestTrailers(t *testing.T, pp protocolPair) {
 	seen := make(chan http.Header, 1)
-	p := via.startWithConfig(t, Config{}, untimedTable(startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
+	p := startWithConfig(t, Config{}, untimedTable(pp.startRow(t, 1, func(_ http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
 		seen <- r.Trailer
 	})))
@@ -330,11 +315,9 @@ func testRequestTrailers(t *testing.T, via requestPath) {
 
 // TestChunksToHTTP10 checks that an HTTP/1.0 client gets a chunked body decoded, and delimited by
 // close.
-func TestChunksToHTTP10(t *testing.T) { onBothPaths(t, testChunksToHTTP10) }
-
-func testChunksToHTTP10(t *testing.T, via requestPath) {
+func TestChunksToHTTP10(t *testing.T) {
 	for _, keep := range []string{"", "Connection: keep-alive\r\n"} {
-		p := via.startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
+		p := startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
 			for w.readHeader() != "" {
 				w.send("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nTrailer: X-Sum\r\n\r\n5\r\nhello\r\n6\r\n world\r\n0\r\nX-Sum: 1\r\n\r\n")
 			}

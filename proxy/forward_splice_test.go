@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
-	"orch/scripts/testkit/testutil"
-
 	"golang.org/x/sys/unix"
+
+	"orch/scripts/testkit/testutil"
 )
 
 // fixedLengthRow returns a row that responds with body, or echoes a POST, and always sets
@@ -46,7 +46,7 @@ func pooledPipes(t *testing.T, p *testProxy) int {
 // TestLargeBodiesAreSpliced checks that both directions use a pipe, which is then pooled.
 func TestLargeBodiesAreSpliced(t *testing.T) {
 	for _, method := range []string{"GET", "POST"} {
-		p := startProxy(t, "n1", &turnCounter{}, actsTable(1, fixedLengthRow(t, randomBytes(512<<10))))
+		p := startProxy(t, "n1", &turnCounter{}, withoutBuffer(actsTable(1, fixedLengthRow(t, randomBytes(512<<10)))))
 		sent := ""
 		if method == "POST" {
 			sent = string(randomBytes(512 << 10))
@@ -63,7 +63,7 @@ func TestLargeBodiesAreSpliced(t *testing.T) {
 // pooled pipe, and later large bodies must arrive intact.
 func TestAbortedSplicesLeaveNoDataInPipes(t *testing.T) {
 	body := randomBytes(700_000)
-	table := actsTable(1, fixedLengthRow(t, body))
+	table := withoutBuffer(actsTable(1, fixedLengthRow(t, body)))
 	cut := scriptedRow(t, 1, func(c *scriptedConn) { // sends half a response and resets
 		if c.readHeader() != "" {
 			c.send("HTTP/1.1 200 OK\r\nContent-Length: 700000\r\n\r\n")
@@ -131,7 +131,7 @@ func TestFailedSplicePipeIsDiscarded(t *testing.T) {
 // spliced body.
 func TestSplicedBodyThenRequest(t *testing.T) {
 	body := randomBytes(100_000)
-	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, fixedLengthRow(t, body)))
+	p := startProxy(t, "n1", &turnCounter{}, withoutBuffer(withKeepAlive(actsTable(1, fixedLengthRow(t, body)))))
 	c := dialProxy(t, p)
 	var sent bytes.Buffer
 	for range 20 {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	"github.com/coder/websocket"
+	"golang.org/x/net/http2"
 
 	"orch/proxy/turns"
 )
@@ -38,25 +40,25 @@ func rawStatusLine(t *testing.T, p *testProxy, request string) string {
 }
 
 // TestInternalPathsAreBlocked covers every spelling that a service might read as an internal path.
-func TestInternalPathsAreBlocked(t *testing.T) { onBothPaths(t, testInternalPathsAreBlocked) }
+func TestInternalPathsAreBlocked(t *testing.T) { forEachPlainPair(t, testInternalPathsAreBlocked) }
 
-func testInternalPathsAreBlocked(t *testing.T, via requestPath) {
+func testInternalPathsAreBlocked(t *testing.T, pp protocolPair) {
 	var reached atomic.Int64
-	row := startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
+	row := pp.startRow(t, 1, func(_ http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/health" {
 			reached.Add(1)
 		}
 	})
-	p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, row))
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, row))
 	for _, target := range []string{
 		"/api/v1/_crash", "/api/v1/%5Fcrash", "/api/v1/%5fcrash", "/api/v1/%255Fcrash", "//api/v1/_crash", "/api//v1/_crash", "/./api/v1/_crash",
 		"/x/../api/v1/_crash", "/api/x/../v1/_crash", "/api/v1;a=b/_crash", "/API/V1/_CRASH", "/api/v1/_crash/", "/api/v1/_crash?x", "/api/v1/./_crash",
 		"/api/%2e/v1/_crash", "/api/x/%2e%2e/v1/_crash", "/api%2Fv1%2F_crash", "/api\\v1\\_crash", "http://h/api/v1/_crash",
 		"/api/v1/_crash/..", "/api/v1/_crash/../photos", "/api/v1/_crash/%2e%2e", "/api/v1/_crash;/..;/x", "/api/v1/_crash%2F..", "/../api/v1/_crash",
 	} {
-		got := rawStatusLine(t, p, "POST "+target+" HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
-		if !strings.Contains(got, " 403 ") && !strings.Contains(got, " 400 ") && !strings.Contains(got, " 404 ") {
-			t.Errorf("%s: status line = %s, want a rejection", target, got)
+		got := pp.rawStatus(t, p, "POST", target)
+		if !slices.Contains([]string{"400", "403", "404", http2.ErrCodeProtocol.String()}, got) {
+			t.Errorf("%s: status = %s, want a rejection", target, got)
 		}
 	}
 	if n := reached.Load(); n > 0 {
@@ -65,20 +67,22 @@ func testInternalPathsAreBlocked(t *testing.T, via requestPath) {
 	open := actsTable(2, row)
 	open.Services[0].ExposeInternal = true
 	p.SetTable(open)
-	if got := rawStatusLine(t, p, "POST /api/v1/_crash HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"); !strings.Contains(got, " 200 ") {
-		t.Errorf("with ExposeInternal: status line = %s, want 200", got)
+	if got := pp.rawStatus(t, p, "POST", "/api/v1/_crash"); got != "200" {
+		t.Errorf("with ExposeInternal: status = %s, want 200", got)
 	}
 }
 
-func TestAmbiguousFramingIsRejected(t *testing.T) { onBothPaths(t, testAmbiguousFramingIsRejected) }
+func TestAmbiguousFramingIsRejected(t *testing.T) {
+	forEachRowProtocol(t, testAmbiguousFramingIsRejected)
+}
 
-func testAmbiguousFramingIsRejected(t *testing.T, via requestPath) {
-	p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackends(t, 1)...))
+func testAmbiguousFramingIsRejected(t *testing.T, pp protocolPair) {
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, pp.startRows(t, 1)...))
 	for name, c := range map[string]struct{ request, want string }{
-		"both lengths":           {"POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", " 4"},
+		"both lengths":           {"POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n", " 400 "},
 		"two lengths":            {"POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\nContent-Length: 4\r\n\r\nabcd", " 400 "},
 		"a signed length":        {"POST / HTTP/1.1\r\nHost: h\r\nContent-Length: +3\r\n\r\nabc", " 400 "},
-		"an odd encoding":        {"POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: gzip, chunked\r\n\r\n0\r\n\r\n", map[bool]string{false: " 400 ", true: " 501 "}[via.netHTTP]},
+		"an odd encoding":        {"POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: gzip, chunked\r\n\r\n0\r\n\r\n", " 400 "},
 		"no host":                {"GET / HTTP/1.1\r\n\r\n", " 400 "},
 		"space before the colon": {"GET / HTTP/1.1\r\nHost : h\r\n\r\n", " 400 "},
 		"connection drops":       {"GET / HTTP/1.1\r\nHost: h\r\nConnection: close, content-length\r\n\r\n", " 400 "},
@@ -86,25 +90,18 @@ func testAmbiguousFramingIsRejected(t *testing.T, via requestPath) {
 		"header too large":       {"GET / HTTP/1.1\r\nHost: h\r\nX: " + strings.Repeat("x", 80<<10) + "\r\n\r\n", " 431 "},
 		"extension method":       {"BREW / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n", " 200 "},
 	} {
-		got := rawStatusLine(t, p, c.request)
-		if name == "both lengths" { // net/http ignores the length and uses the chunks, as RFC 9112, 6.3 allows
-			if !(via.netHTTP && strings.Contains(got, " 200 ")) && !strings.Contains(got, c.want) {
-				t.Errorf("%s: %s", name, got)
-			}
-			continue
-		}
-		if !strings.Contains(got, c.want) {
+		if got := rawStatusLine(t, p, c.request); !strings.Contains(got, c.want) {
 			t.Errorf("%s: %s, want%s", name, got, c.want)
 		}
 	}
 }
 
 // TestBadBodyIsTheClientsFault checks that the client gets a 400 and no row is suspected.
-func TestBadBodyIsTheClientsFault(t *testing.T) { onBothPaths(t, testBadBodyIsTheClientsFault) }
+func TestBadBodyIsTheClientsFault(t *testing.T) { forEachRowProtocol(t, testBadBodyIsTheClientsFault) }
 
-func testBadBodyIsTheClientsFault(t *testing.T, via requestPath) {
-	p := via.startProxy(t, "n1", &turnCounter{},
-		actsTable(1, startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) })))
+func testBadBodyIsTheClientsFault(t *testing.T, pp protocolPair) {
+	p := startProxy(t, "n1", &turnCounter{},
+		actsTable(1, pp.startRow(t, 1, func(_ http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) })))
 	got := rawStatusLine(t, p, "POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\nZZ\r\n")
 	if !strings.Contains(got, " 400 ") {
 		t.Errorf("status line = %s, want 400", got)
@@ -115,17 +112,17 @@ func testBadBodyIsTheClientsFault(t *testing.T, via requestPath) {
 }
 
 func TestAddressChangeKeepsInFlightCount(t *testing.T) {
-	onBothPaths(t, testAddressChangeKeepsInFlightCount)
+	forEachPlainPair(t, testAddressChangeKeepsInFlightCount)
 }
 
-func testAddressChangeKeepsInFlightCount(t *testing.T, via requestPath) {
+func testAddressChangeKeepsInFlightCount(t *testing.T, pp protocolPair) {
 	entered, release := make(chan struct{}), make(chan struct{})
-	old := startBackend(t, 1, func(http.ResponseWriter, *http.Request) { close(entered); <-release })
-	next := startBackend(t, 1, nil)
-	p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, old))
+	old := pp.startRow(t, 1, func(http.ResponseWriter, *http.Request) { close(entered); <-release })
+	next := pp.startRow(t, 1, nil)
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, old))
 	done := make(chan error, 1)
 	go func() {
-		resp, err := testClient(t).Get(p.url + "/")
+		resp, err := pp.client(t).Get(p.url + "/")
 		if err == nil {
 			resp.Body.Close()
 		}
@@ -140,23 +137,27 @@ func testAddressChangeKeepsInFlightCount(t *testing.T, via requestPath) {
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
-	testClient(t).CloseIdleConnections()
+	pp.client(t).CloseIdleConnections()
 }
 
 // TestHeaders checks that hop-by-hop headers are removed, and that forwarding headers from an
 // untrusted client are replaced.
-func TestHeaders(t *testing.T) { onBothPaths(t, testHeaders) }
+func TestHeaders(t *testing.T) { forEachPlainPair(t, testHeaders) }
 
-func testHeaders(t *testing.T, via requestPath) {
+func testHeaders(t *testing.T, pp protocolPair) {
 	seen := make(chan http.Header, 1)
 	hosts := make(chan string, 1)
-	p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+	row := pp.startRow(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		seen <- r.Header.Clone()
 		hosts <- r.Host
-		w.Header().Set("Connection", "X-Hop")
-		w.Header().Set("X-Hop", "1")
+		if !pp.rowHTTP2 {
+			w.Header().Set("Connection", "X-Hop")
+			w.Header().Set("X-Hop", "1")
+		}
 		w.Header().Set("X-Orch-Turn", "forged")
-	})))
+	})
+	// In its response to "Connection: close", net/http would replace the row's Connection field.
+	p := startProxy(t, "n1", &turnCounter{}, withKeepAlive(actsTable(1, row)))
 	req, err := http.NewRequest("GET", p.url+"/", nil)
 	if err != nil {
 		t.Fatal(err)
@@ -166,12 +167,17 @@ func testHeaders(t *testing.T, via requestPath) {
 		"HTTP2-Settings": "AAMAAABkAAQAAP__", "X-Real-IP": "6.6.6.6", "X-Forwarded-Port": "443", "X_Forwarded_For": "6.6.6.6", "X-Original-URL": "/api/v1/_crash", "Proxy": "http://evil/", "X-Orch-Node": "n9"} {
 		req.Header.Set(k, v)
 	}
-	resp, err := testClient(t).Do(req)
+	if pp.clientHTTP2 { // which cannot name hop-by-hop fields
+		for _, name := range []string{"Connection", "X-Mine", "Upgrade"} {
+			req.Header.Del(name)
+		}
+	}
+	resp, err := pp.client(t).Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	t.Cleanup(testClient(t).CloseIdleConnections)
+	t.Cleanup(pp.client(t).CloseIdleConnections)
 	h := <-seen
 	if host := <-hosts; host != "acts.example" || h.Get("X-Forwarded-Host") != "acts.example" {
 		t.Errorf("host %q, forwarded %q", host, h.Get("X-Forwarded-Host"))
@@ -201,45 +207,46 @@ func testHeaders(t *testing.T, via requestPath) {
 
 // TestLongestPrefixWins checks that prefixes are compared across services and only match whole
 // segments.
-func TestLongestPrefixWins(t *testing.T) { onBothPaths(t, testLongestPrefixWins) }
+func TestLongestPrefixWins(t *testing.T) { forEachPlainPair(t, testLongestPrefixWins) }
 
-func testLongestPrefixWins(t *testing.T, via requestPath) {
-	table := actsTable(1, startBackend(t, 1, nil))
+func testLongestPrefixWins(t *testing.T, pp protocolPair) {
+	table := actsTable(1, pp.startRow(t, 1, nil))
 	users := table.Services[0]
-	users.Name, users.Routes, users.Rows = "users", []string{"/api/v1/users"}, []Row{startBackend(t, 2, nil)}
+	users.Name, users.Routes, users.Rows = "users", []string{"/api/v1/users"}, []Row{pp.startRow(t, 2, nil)}
 	table.Services = append(table.Services, users)
-	p := via.startProxy(t, "n1", &turnCounter{}, table)
+	p := startProxy(t, "n1", &turnCounter{}, table)
 	for path, want := range map[string]string{"/": "1", "/api/v1/users": "2", "/api/v1/users/x": "2", "/api/v1/usersx": "1"} {
-		if _, got := doRequest(t, "GET", p.url+path, ""); got != want {
+		if _, got := pp.do(t, "GET", p.url+path, ""); got != want {
 			t.Errorf("%s went to %s, want %s", path, got, want)
 		}
 	}
 }
 
 // TestStreamsBothWays checks that data arrives in both directions before either body ends.
-func TestStreamsBothWays(t *testing.T) { onBothPaths(t, testStreamsBothWays) }
+func TestStreamsBothWays(t *testing.T) { forEachPlainPair(t, testStreamsBothWays) }
 
-func testStreamsBothWays(t *testing.T, via requestPath) {
-	p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+func testStreamsBothWays(t *testing.T, pp protocolPair) {
+	row := pp.startRow(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		http.NewResponseController(w).EnableFullDuplex()
 		lines := bufio.NewScanner(r.Body)
 		for lines.Scan() {
 			fmt.Fprintf(w, "echo %s\n", lines.Text())
 			http.NewResponseController(w).Flush()
 		}
-	})))
+	})
+	p := startProxy(t, "n1", &turnCounter{}, withoutBuffer(actsTable(1, row)))
 	r, w := io.Pipe()
 	req, err := http.NewRequest("POST", p.url+"/", r)
 	if err != nil {
 		t.Fatal(err)
 	}
 	go io.WriteString(w, "one\n")
-	resp, err := testClient(t).Do(req)
+	resp, err := pp.client(t).Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	t.Cleanup(testClient(t).CloseIdleConnections)
+	t.Cleanup(pp.client(t).CloseIdleConnections)
 	responses := bufio.NewReader(resp.Body)
 	for i, msg := range []string{"one", "two", "three"} {
 		if i > 0 {
@@ -252,10 +259,8 @@ func testStreamsBothWays(t *testing.T, via requestPath) {
 	w.Close()
 }
 
-func TestWebSocket(t *testing.T) { onBothPaths(t, testWebSocket) }
-
-func testWebSocket(t *testing.T, via requestPath) {
-	p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+func TestWebSocket(t *testing.T) {
+	row := startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		c, err := websocket.Accept(w, r, nil)
 		if err != nil {
 			return
@@ -266,7 +271,8 @@ func testWebSocket(t *testing.T, via requestPath) {
 			c.Write(r.Context(), kind, append([]byte("echo "), b...))
 			c.Close(websocket.StatusNormalClosure, "")
 		}
-	})))
+	})
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, row))
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	c, _, err := websocket.Dial(ctx, strings.Replace(p.url, "http", "ws", 1)+"/ws", nil)
@@ -287,20 +293,20 @@ func testWebSocket(t *testing.T, via requestPath) {
 
 // TestRowReturnsToRotation checks that a row that left the rotation with a request in flight gets
 // turns again in the same generation.
-func TestRowReturnsToRotation(t *testing.T) { onBothPaths(t, testRowReturnsToRotation) }
+func TestRowReturnsToRotation(t *testing.T) { forEachPlainPair(t, testRowReturnsToRotation) }
 
-func testRowReturnsToRotation(t *testing.T, via requestPath) {
+func testRowReturnsToRotation(t *testing.T, pp protocolPair) {
 	entered, release := make(chan struct{}), make(chan struct{})
-	row := startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
+	row := pp.startRow(t, 1, func(_ http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/slow" {
 			close(entered)
 			<-release
 		}
 	})
-	p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, row))
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, row))
 	done := make(chan error, 1)
 	go func() {
-		resp, err := testClient(t).Get(p.url + "/slow")
+		resp, err := pp.client(t).Get(p.url + "/slow")
 		if err == nil {
 			resp.Body.Close()
 		}
@@ -309,7 +315,7 @@ func testRowReturnsToRotation(t *testing.T, via requestPath) {
 	<-entered
 	p.SetTable(actsTable(2))
 	p.SetTable(actsTable(3, row))
-	if resp, body := doRequest(t, "GET", p.url+"/", ""); resp.StatusCode != 200 {
+	if resp, body := pp.do(t, "GET", p.url+"/", ""); resp.StatusCode != 200 {
 		t.Errorf("response = %s %s, want 200", resp.Status, body)
 	}
 	close(release)
@@ -319,15 +325,15 @@ func testRowReturnsToRotation(t *testing.T, via requestPath) {
 }
 
 // TestRunDrains checks that shutdown completes in-flight requests and stops accepting.
-func TestRunDrains(t *testing.T) { onBothPaths(t, testRunDrains) }
+func TestRunDrains(t *testing.T) { forEachPlainPair(t, testRunDrains) }
 
-func testRunDrains(t *testing.T, via requestPath) {
+func testRunDrains(t *testing.T, pp protocolPair) {
 	entered, release := make(chan struct{}), make(chan struct{})
-	p := via.startProxy(t, "n1", &turnCounter{},
-		actsTable(1, startBackend(t, 1, func(http.ResponseWriter, *http.Request) { close(entered); <-release })))
+	p := startProxy(t, "n1", &turnCounter{},
+		actsTable(1, pp.startRow(t, 1, func(http.ResponseWriter, *http.Request) { close(entered); <-release })))
 	done := make(chan error, 1)
 	go func() {
-		resp, err := testClient(t).Get(p.url + "/")
+		resp, err := pp.client(t).Get(p.url + "/")
 		if err == nil {
 			resp.Body.Close()
 		}
@@ -352,7 +358,7 @@ func testRunDrains(t *testing.T, via requestPath) {
 		t.Errorf("the request in flight: %v", err)
 	}
 	<-stopped
-	testClient(t).CloseIdleConnections()
+	pp.client(t).CloseIdleConnections()
 }
 
 // newThreeRowService returns a service with three rows.
@@ -401,6 +407,7 @@ func TestResponseWithoutATypeGetsNone(t *testing.T) {
 				w.WriteHeader(http.StatusEarlyHints)
 			}
 			w.Header()["Content-Type"] = nil
+			w.Header().Set("X-Content-Type-Options", "nosniff")
 			io.WriteString(w, page)
 		}))
 		c := pp.start(t, Config{}, table)

@@ -118,12 +118,7 @@ func scriptedRowOn(t testing.TB, l net.Listener, number int, serve func(*scripte
 }
 
 // startWithConfig runs a proxy with the given configuration.
-func startWithConfig(t *testing.T, cfg Config, table Table) *testProxy {
-	t.Helper()
-	return requestPath{}.startWithConfig(t, cfg, table)
-}
-
-func (via requestPath) startWithConfig(t testing.TB, cfg Config, table Table) *testProxy {
+func startWithConfig(t testing.TB, cfg Config, table Table) *testProxy {
 	t.Helper()
 	cfg.Node = "n1"
 	return startProxyWith(t, cfg, &turnCounter{}, table)

@@ -77,7 +77,7 @@ func withSite(t *testing.T, nodes int, test func(*testing.T, *virtualSite)) {
 		s := &virtualSite{ctx: ctx, random: rand.New(rand.NewPCG(1, 2)), patience: 10 * time.Second}
 		s.service = Service{
 			Name: "web", Routes: []string{"/"}, Mode: string(turns.Leased),
-			Timeout: 30 * time.Second, HealthTimeout: 750 * time.Millisecond,
+			Timeout: 30 * time.Second, HealthTimeout: 750 * time.Millisecond, Buffer: true, KeepAliveIfBusy: true,
 		}
 		defer s.running.Wait()
 		defer cancel()

@@ -18,15 +18,15 @@ import (
 	"time"
 )
 
-// These tests compare the native path with net/http in both directions. Input that one accepts and
+// These tests compare orch with net/http in both directions. Input that one accepts and
 // the other rejects or parses differently must be listed in knownDifferences. Any other
 // difference fails the test that found it.
 
 // comparison holds the results of both parsers for the same input. An error means rejection.
 type comparison struct {
-	in                      []byte
-	nativeErr, referenceErr error
-	native, reference       parsedMessage // valid if both accepted the input
+	in                    []byte
+	orchErr, referenceErr error
+	orch, reference       parsedMessage // valid if both accepted the input
 }
 
 // parsedMessage is what a parser understood of a request, response or body.
@@ -41,10 +41,10 @@ type parsedMessage struct {
 }
 
 func (c *comparison) agree() bool {
-	if c.nativeErr != nil || c.referenceErr != nil {
-		return c.nativeErr != nil && c.referenceErr != nil
+	if c.orchErr != nil || c.referenceErr != nil {
+		return c.orchErr != nil && c.referenceErr != nil
 	}
-	return c.native == c.reference
+	return c.orch == c.reference
 }
 
 // requireExplained fails the test unless both parsers agree or the difference is known.
@@ -53,24 +53,24 @@ func (c *comparison) requireExplained(t *testing.T, kind differenceKind) {
 	if c.agree() || c.isKnown(kind, knownDifferences) {
 		return
 	}
-	t.Fatalf("%s %q\nnative: %+v, %v\nnet/http: %+v, %v\nno known difference explains that",
-		kind, c.in, c.native, c.nativeErr, c.reference, c.referenceErr)
+	t.Fatalf("%s %q\norch: %+v, %v\nnet/http: %+v, %v\nno known difference explains that",
+		kind, c.in, c.orch, c.orchErr, c.reference, c.referenceErr)
 }
 
 // isKnown reports whether one entry of list explains a rejection, or several together explain the
 // different results.
 func (c *comparison) isKnown(kind differenceKind, list []knownDifference) bool {
-	native, reference := c.native, c.reference
+	orch, reference := c.orch, c.reference
 	for i := range list {
 		switch d := &list[i]; {
 		case !d.appliesTo(kind):
 		case d.matches != nil && d.matches(c):
 			return true
 		case d.normalize != nil:
-			d.normalize(&native, &reference)
+			d.normalize(&orch, &reference)
 		}
 	}
-	return c.nativeErr == nil && c.referenceErr == nil && native == reference
+	return c.orchErr == nil && c.referenceErr == nil && orch == reference
 }
 
 // newCatchAllProxy returns a proxy that routes every path to one service. It is not started.
@@ -80,11 +80,11 @@ func newCatchAllProxy() *Proxy {
 	return p
 }
 
-// errIncompleteHeader means that the native path would wait for more input.
+// errIncompleteHeader means that orch would wait for more input.
 var errIncompleteHeader = errors.New("the header is incomplete")
 
-// parseNative parses a request header as the native path does.
-func parseNative(p *Proxy, b []byte) (end int, msg parsedMessage, err error) {
+// parseOrch parses a request header as orch does.
+func parseOrch(p *Proxy, b []byte) (end int, msg parsedMessage, err error) {
 	if end, _, err = scanHeader(b, 0); err == nil && end == 0 {
 		err = errIncompleteHeader
 	}
@@ -109,7 +109,7 @@ func parseNative(p *Proxy, b []byte) (end int, msg parsedMessage, err error) {
 	}, nil
 }
 
-// parseReference parses a request header as the net/http path does.
+// parseReference parses a request header as referenceProxy does.
 func parseReference(p *Proxy, b []byte) (msg parsedMessage, err error) {
 	err = errors.New("the handler was not called")
 	called := false
@@ -145,8 +145,8 @@ func parseReference(p *Proxy, b []byte) (msg parsedMessage, err error) {
 
 // compareRequest compares both parsers on a request header.
 func compareRequest(p *Proxy, b []byte) *comparison {
-	end, msg, err := parseNative(p, b)
-	v := &comparison{in: b, nativeErr: err, native: msg}
+	end, msg, err := parseOrch(p, b)
+	v := &comparison{in: b, orchErr: err, orch: msg}
 	if err == nil {
 		v.in = b[:end]
 	}
@@ -160,16 +160,16 @@ func compareResponse(b []byte) *comparison {
 	var end int
 	var a response
 	if end, _ = scanResponseHeader(b, 0); end == 0 {
-		v.nativeErr = errIncompleteHeader
+		v.orchErr = errIncompleteHeader
 	}
-	if v.nativeErr == nil {
+	if v.orchErr == nil {
 		v.in = b[:end]
-		v.nativeErr = a.parse(v.in)
+		v.orchErr = a.parse(v.in)
 	}
-	if v.nativeErr == nil {
-		v.native = parsedMessage{code: a.code, length: a.length, chunked: a.chunked}
+	if v.orchErr == nil {
+		v.orch = parsedMessage{code: a.code, length: a.length, chunked: a.chunked}
 		if a.hasNoBody(http.MethodGet) {
-			v.native = parsedMessage{code: a.code}
+			v.orch = parsedMessage{code: a.code}
 		}
 	}
 	got, err := http.ReadResponse(bufio.NewReader(bytes.NewReader(v.in)), &http.Request{Method: http.MethodGet})
@@ -186,8 +186,8 @@ func compareResponse(b []byte) *comparison {
 func compareChunks(b []byte) *comparison {
 	v := &comparison{in: b}
 	body, _, rest, err := decodeAll(b, len(b))
-	if v.nativeErr = err; err == nil {
-		v.native = parsedMessage{body: string(body), rest: rest}
+	if v.orchErr = err; err == nil {
+		v.orch = parsedMessage{body: string(body), rest: rest}
 	}
 	r := bufio.NewReader(io.MultiReader(bytes.NewReader([]byte("POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n")), bytes.NewReader(b)))
 	req, err := http.ReadRequest(r)
@@ -233,7 +233,7 @@ func TestKnownDifferencesReproduce(t *testing.T) {
 				t.Fatalf("%q does not show this difference: %+v", d.example, v)
 			}
 			if got := v.stricter(); got != d.stricter {
-				t.Errorf("%q: got %q, want %q (%v, %v)", d.example, got, d.stricter, v.nativeErr, v.referenceErr)
+				t.Errorf("%q: got %q, want %q (%v, %v)", d.example, got, d.stricter, v.orchErr, v.referenceErr)
 			}
 		})
 	}
@@ -241,8 +241,8 @@ func TestKnownDifferencesReproduce(t *testing.T) {
 
 func (c *comparison) stricter() stricterSide {
 	switch {
-	case c.nativeErr != nil:
-		return nativeRejects
+	case c.orchErr != nil:
+		return orchRejects
 	case c.referenceErr != nil:
 		return netHTTPRejects
 	}
@@ -263,7 +263,7 @@ const (
 type stricterSide string
 
 const (
-	nativeRejects  stricterSide = "orch rejects"
+	orchRejects    stricterSide = "orch rejects"
 	netHTTPRejects stricterSide = "only net/http rejects"
 	bothAccept     stricterSide = "both accept" // but parse it differently
 )
@@ -275,8 +275,8 @@ type knownDifference struct {
 	name      string
 	stricter  stricterSide
 	example   string
-	matches   func(*comparison) bool                 // reports whether this difference explains a rejection
-	normalize func(native, reference *parsedMessage) // removes this difference from two accepted results
+	matches   func(*comparison) bool               // reports whether this difference explains a rejection
+	normalize func(orch, reference *parsedMessage) // removes this difference from two accepted results
 }
 
 // appliesTo reports whether the difference can occur in a comparison of the given kind. A request
@@ -288,80 +288,80 @@ func (d *knownDifference) appliesTo(kind differenceKind) bool {
 const requestTail = " HTTP/1.1\r\nHost: h\r\n\r\n"
 
 var knownDifferences = []knownDifference{
-	{kindRequest, "bare LF line ending", nativeRejects, "GET / HTTP/1.1\nHost: h\n\n", rejectedByNative(errLineEnding), nil},
-	{kindRequest, "obsolete line folding", nativeRejects, "GET / HTTP/1.1\r\nHost: h\r\nX: a\r\n b\r\n\r\n", rejectedByNative(nil, `\n[ \t]`), nil},
-	{kindRequest, "both Content-Length and Transfer-Encoding", nativeRejects, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByNative(errBothLengths), nil},
-	{kindRequest, "chunked encoding in HTTP/1.0", nativeRejects, "POST / HTTP/1.0\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByNative(errTransferEncoding, `HTTP/1\.0\r\n`), nil},
-	{kindRequest, "Content-Length with more than 18 digits", nativeRejects, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 0000000000000000005\r\n\r\n", rejectedByNative(errContentLength, `(?i)\ncontent-length:[ \t]*[0-9]{19,}`), nil},
-	{kindRequest, "version other than 1.0 and 1.1", nativeRejects, "GET / HTTP/1.2\r\nHost: h\r\n\r\n", rejectedByNative(errVersion, ` HTTP/1\.[2-9]\r\n`), nil},
-	{kindRequest, "fragment in the target", nativeRejects, "GET /a#b" + requestTail, rejectedByNative(errTarget, `^\S+ \S*#`), nil},
+	{kindRequest, "bare LF line ending", orchRejects, "GET / HTTP/1.1\nHost: h\n\n", rejectedByOrch(errLineEnding), nil},
+	{kindRequest, "obsolete line folding", orchRejects, "GET / HTTP/1.1\r\nHost: h\r\nX: a\r\n b\r\n\r\n", rejectedByOrch(nil, `\n[ \t]`), nil},
+	{kindRequest, "both Content-Length and Transfer-Encoding", orchRejects, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByOrch(errBothLengths), nil},
+	{kindRequest, "chunked encoding in HTTP/1.0", orchRejects, "POST / HTTP/1.0\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByOrch(errTransferEncoding, `HTTP/1\.0\r\n`), nil},
+	{kindRequest, "Content-Length with more than 18 digits", orchRejects, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 0000000000000000005\r\n\r\n", rejectedByOrch(errContentLength, `(?i)\ncontent-length:[ \t]*[0-9]{19,}`), nil},
+	{kindRequest, "version other than 1.0 and 1.1", orchRejects, "GET / HTTP/1.2\r\nHost: h\r\n\r\n", rejectedByOrch(errVersion, ` HTTP/1\.[2-9]\r\n`), nil},
+	{kindRequest, "fragment in the target", orchRejects, "GET /a#b" + requestTail, rejectedByOrch(errTarget, `^\S+ \S*#`), nil},
 	{kindRequest, "non-ASCII bytes in the query", bothAccept, "GET /?\xc3\xa9" + requestTail, nil, normalizeNonASCII},
-	{kindRequest, "target with another scheme", nativeRejects, "GET ftp://h/" + requestTail, rejectedByNative(errTarget, `^\S+ [A-Za-z][A-Za-z0-9+.-]*:`), nil},
-	{kindRequest, "absolute target with a query and no path", nativeRejects, "GET http://h?x" + requestTail, rejectedByNative(errTarget, `^\S+ (?i:http)://[^/ ]*\?`), nil},
-	{kindRequest, "absolute target that disagrees with Host", nativeRejects, "GET http://other/" + requestTail, rejectedByNative(errHost, `^\S+ (?i:http)://`), nil},
-	{kindRequest, "malformed Host", nativeRejects, "GET / HTTP/1.1\r\nHost: a:b\r\n\r\n", rejectedByNative(errHost, `(?i)\nhost:[^\r]*[^\r]`), nil},
-	{kindRequest, "expectation other than 100-continue", nativeRejects, "POST / HTTP/1.1\r\nHost: h\r\nExpect: 100-continue, x\r\nContent-Length: 3\r\n\r\n", rejectedByNative(errExpect), nil},
-	{kindRequest, "too many header fields", nativeRejects, "GET / HTTP/1.1\r\nHost: h\r\n" + strings.Repeat("X: y\r\n", maxHeaderFields) + "\r\n", rejectedByNative(errTooManyFields), nil},
-	{kindRequest, "more than 64 Connection options", nativeRejects, "GET / HTTP/1.1\r\nHost: h\r\nConnection: " + strings.Repeat("a,", 65) + "\r\n\r\n", rejectedByNative(errTooManyOptions), nil},
-	{kindRequest, "target too long", nativeRejects, "GET /" + strings.Repeat("x", maxTargetBytes) + requestTail, rejectedByNative(errTargetTooLong), nil},
+	{kindRequest, "target with another scheme", orchRejects, "GET ftp://h/" + requestTail, rejectedByOrch(errTarget, `^\S+ [A-Za-z][A-Za-z0-9+.-]*:`), nil},
+	{kindRequest, "absolute target with a query and no path", orchRejects, "GET http://h?x" + requestTail, rejectedByOrch(errTarget, `^\S+ (?i:http)://[^/ ]*\?`), nil},
+	{kindRequest, "absolute target that disagrees with Host", orchRejects, "GET http://other/" + requestTail, rejectedByOrch(errHost, `^\S+ (?i:http)://`), nil},
+	{kindRequest, "malformed Host", orchRejects, "GET / HTTP/1.1\r\nHost: a:b\r\n\r\n", rejectedByOrch(errHost, `(?i)\nhost:[^\r]*[^\r]`), nil},
+	{kindRequest, "expectation other than 100-continue", orchRejects, "POST / HTTP/1.1\r\nHost: h\r\nExpect: 100-continue, x\r\nContent-Length: 3\r\n\r\n", rejectedByOrch(errExpect), nil},
+	{kindRequest, "too many header fields", orchRejects, "GET / HTTP/1.1\r\nHost: h\r\n" + strings.Repeat("X: y\r\n", maxHeaderFields) + "\r\n", rejectedByOrch(errTooManyFields), nil},
+	{kindRequest, "more than 64 Connection options", orchRejects, "GET / HTTP/1.1\r\nHost: h\r\nConnection: " + strings.Repeat("a,", 65) + "\r\n\r\n", rejectedByOrch(errTooManyOptions), nil},
+	{kindRequest, "target too long", orchRejects, "GET /" + strings.Repeat("x", maxTargetBytes) + requestTail, rejectedByOrch(errTargetTooLong), nil},
 	{kindRequest, "unescaped special characters in the target", bothAccept, "GET /{" + requestTail, nil, normalizeEscapes},
-	{kindRequest, "absolute target and Host that differ in case", bothAccept, "GET http://H/" + requestTail, nil, func(native, reference *parsedMessage) {
+	{kindRequest, "absolute target and Host that differ in case", bothAccept, "GET http://H/" + requestTail, nil, func(orch, reference *parsedMessage) {
 		reference.host = strings.ToLower(reference.host)
-		native.host = strings.ToLower(native.host)
+		orch.host = strings.ToLower(orch.host)
 	}},
 
 	{kindRequest, "percent-encoding in the host of an absolute target", netHTTPRejects, "GET http://%68/ HTTP/1.1\r\nHost: %68\r\n\r\n", rejectedByNetHTTP(`(?m)^\S+ (?i:http)://[^/ ]*%`), nil},
 	{kindRequest, "equal Content-Length values spelled differently", netHTTPRejects, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\nContent-Length: 05\r\n\r\n", rejectedByNetHTTP(`(?is)\ncontent-length:.*\ncontent-length:`, `(?i)\ncontent-length:[ \t]*0[0-9]`), nil},
 
-	{kindChunkedBody, "space after the chunk size", nativeRejects, "5 \r\nhello\r\n0\r\n\r\n", rejectedByNative(errChunk, `[0-9A-Fa-f][ \t]+[\r;]`), nil},
-	{kindChunkedBody, "control characters in a chunk extension", nativeRejects, "5;\x01\r\nhello\r\n0\r\n\r\n", rejectedByNative(errChunk, `;[^\n]*[\x00-\x08\x0b-\x1f\x7f]`), nil},
-	{kindChunkedBody, "unterminated quoted chunk extension", nativeRejects, "5;a=\"b\r\nhello\r\n0\r\n\r\n", rejectedByNative(errChunk, `;[^\n]*"`), nil},
-	{kindChunkedBody, "chunk extension too long", nativeRejects, "5;" + strings.Repeat("x", maxChunkLine) + "\r\nhello\r\n0\r\n\r\n", rejectedByNative(errChunk, `;[^\n]{200}`), nil},
-	{kindChunkedBody, "bare LF line ending in a trailer", nativeRejects, "0\r\nX: y\n\r\n\r\n", rejectedByNative(errChunk, `[^\r]\n`), nil},
-	{kindChunkedBody, "space in a trailer name", nativeRejects, "0\r\nX : y\r\n\r\n", rejectedByNative(errChunk, `\n[^\n: ]+ [^\n:]*:`), nil},
-	{kindChunkedBody, "obsolete line folding in a trailer", nativeRejects, "0\r\nX: y\r\n z\r\n\r\n", rejectedByNative(errChunk, `\n[ \t]`), nil},
+	{kindChunkedBody, "space after the chunk size", orchRejects, "5 \r\nhello\r\n0\r\n\r\n", rejectedByOrch(errChunk, `[0-9A-Fa-f][ \t]+[\r;]`), nil},
+	{kindChunkedBody, "control characters in a chunk extension", orchRejects, "5;\x01\r\nhello\r\n0\r\n\r\n", rejectedByOrch(errChunk, `;[^\n]*[\x00-\x08\x0b-\x1f\x7f]`), nil},
+	{kindChunkedBody, "unterminated quoted chunk extension", orchRejects, "5;a=\"b\r\nhello\r\n0\r\n\r\n", rejectedByOrch(errChunk, `;[^\n]*"`), nil},
+	{kindChunkedBody, "chunk extension too long", orchRejects, "5;" + strings.Repeat("x", maxChunkLine) + "\r\nhello\r\n0\r\n\r\n", rejectedByOrch(errChunk, `;[^\n]{200}`), nil},
+	{kindChunkedBody, "bare LF line ending in a trailer", orchRejects, "0\r\nX: y\n\r\n\r\n", rejectedByOrch(errChunk, `[^\r]\n`), nil},
+	{kindChunkedBody, "space in a trailer name", orchRejects, "0\r\nX : y\r\n\r\n", rejectedByOrch(errChunk, `\n[^\n: ]+ [^\n:]*:`), nil},
+	{kindChunkedBody, "obsolete line folding in a trailer", orchRejects, "0\r\nX: y\r\n z\r\n\r\n", rejectedByOrch(errChunk, `\n[ \t]`), nil},
 
-	{kindResponse, "both Content-Length and Transfer-Encoding in a response", nativeRejects, "HTTP/1.1 200 OK\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByNative(nil, `(?i)\ncontent-length:`, `(?i)\ntransfer-encoding:`), nil},
-	{kindResponse, "chunked encoding in an HTTP/1.0 response", nativeRejects, "HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByNative(nil, `^HTTP/1\.0`, `(?i)\ntransfer-encoding:`), nil},
-	{kindResponse, "response version other than 1.0 and 1.1", nativeRejects, "HTTP/1.7 200 OK\r\n\r\n", rejectedByNative(nil, `^HTTP/([^1]\.|1\.[^01])`), nil},
-	{kindResponse, "invalid status code", nativeRejects, "HTTP/1.1 099 X\r\n\r\n", rejectedByNative(nil, `^HTTP/1\.[01] *[0+-]`), nil},
-	{kindResponse, "response Content-Length with more than 18 digits", nativeRejects, "HTTP/1.1 200 OK\r\nContent-Length: 0000000000000000005\r\n\r\n", rejectedByNative(nil, `(?i)\ncontent-length:[ \t]*[0-9]{19,}`), nil},
-	{kindResponse, "framing header listed in Connection", nativeRejects, "HTTP/1.1 200 OK\r\nConnection: content-length\r\nContent-Length: 5\r\n\r\n", rejectedByNative(nil, `(?i)\nconnection:`), nil},
-	{kindResponse, "more than 64 Connection options in a response", nativeRejects, "HTTP/1.1 200 OK\r\nConnection: " + strings.Repeat("a,", 65) + "\r\nContent-Length: 0\r\n\r\n", rejectedByNative(nil, `(?i)\nconnection:[^\n]*(,[^\n]*){64}`), nil},
+	{kindResponse, "both Content-Length and Transfer-Encoding in a response", orchRejects, "HTTP/1.1 200 OK\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByOrch(nil, `(?i)\ncontent-length:`, `(?i)\ntransfer-encoding:`), nil},
+	{kindResponse, "chunked encoding in an HTTP/1.0 response", orchRejects, "HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByOrch(nil, `^HTTP/1\.0`, `(?i)\ntransfer-encoding:`), nil},
+	{kindResponse, "response version other than 1.0 and 1.1", orchRejects, "HTTP/1.7 200 OK\r\n\r\n", rejectedByOrch(nil, `^HTTP/([^1]\.|1\.[^01])`), nil},
+	{kindResponse, "invalid status code", orchRejects, "HTTP/1.1 099 X\r\n\r\n", rejectedByOrch(nil, `^HTTP/1\.[01] *[0+-]`), nil},
+	{kindResponse, "response Content-Length with more than 18 digits", orchRejects, "HTTP/1.1 200 OK\r\nContent-Length: 0000000000000000005\r\n\r\n", rejectedByOrch(nil, `(?i)\ncontent-length:[ \t]*[0-9]{19,}`), nil},
+	{kindResponse, "framing header listed in Connection", orchRejects, "HTTP/1.1 200 OK\r\nConnection: content-length\r\nContent-Length: 5\r\n\r\n", rejectedByOrch(nil, `(?i)\nconnection:`), nil},
+	{kindResponse, "more than 64 Connection options in a response", orchRejects, "HTTP/1.1 200 OK\r\nConnection: " + strings.Repeat("a,", 65) + "\r\nContent-Length: 0\r\n\r\n", rejectedByOrch(nil, `(?i)\nconnection:[^\n]*(,[^\n]*){64}`), nil},
 	{kindResponse, "equal response Content-Length values spelled differently", netHTTPRejects, "HTTP/1.1 200 OK\r\nContent-Length: 5\r\nContent-Length: 05\r\n\r\n", rejectedByNetHTTP(`(?is)\ncontent-length:.*\ncontent-length:`, `(?i)\ncontent-length:[ \t]*0[0-9]`), nil},
-	{kindExchange, "request without Host", bothAccept, "GET / HTTP/1.0\r\n\r\n", nil, func(native, reference *parsedMessage) {
-		if native.host == "" {
+	{kindExchange, "request without Host", bothAccept, "GET / HTTP/1.0\r\n\r\n", nil, func(orch, reference *parsedMessage) {
+		if orch.host == "" {
 			reference.host = ""
 		}
 	}},
 	{kindExchange, "escaping of the forwarded target", bothAccept, "GET /{ HTTP/1.1\r\nHost: h\r\n\r\n", nil, normalizeEscapes},
 	{kindExchange, "non-ASCII bytes in the forwarded query", bothAccept, "GET /?\xc3\xa9" + requestTail, nil, normalizeNonASCII},
-	{kindExchange, "Host from an absolute target", bothAccept, "GET http://H/ HTTP/1.1\r\nHost: h\r\n\r\n", nil, func(native, reference *parsedMessage) {
-		for _, r := range []*parsedMessage{native, reference} {
+	{kindExchange, "Host from an absolute target", bothAccept, "GET http://H/ HTTP/1.1\r\nHost: h\r\n\r\n", nil, func(orch, reference *parsedMessage) {
+		for _, r := range []*parsedMessage{orch, reference} {
 			r.host, r.fields = strings.ToLower(r.host), strings.ToLower(r.fields)
 		}
 	}},
 	{kindExchange, "empty lines before a request", netHTTPRejects, "GET / HTTP/1.1\r\nHost: h\r\n\r\n\r\nGET / HTTP/1.1\r\nHost: h\r\n\r\n", rejectedByNetHTTP(`^\r\n|\r\n\r\n\r\n|[^\n]\r\n[!-~]+ \S+ HTTP/1\.[01]\r\n`), nil},
-	{kindResponse, "too many response header fields", nativeRejects, "HTTP/1.1 200 OK\r\n" + strings.Repeat("X: y\r\n", maxResponseFields+1) + "\r\n", rejectedByNative(errResponseTooLarge), nil},
-	{kindResponse, "malformed framing header", nativeRejects, "HTTP/1.1 200 OK\r\nContent-Length : 0\r\n\r\n", rejectedByNative(errResponseFraming, `(?i)content-length|transfer-encoding`), nil},
+	{kindResponse, "too many response header fields", orchRejects, "HTTP/1.1 200 OK\r\n" + strings.Repeat("X: y\r\n", maxResponseFields+1) + "\r\n", rejectedByOrch(errResponseTooLarge), nil},
+	{kindResponse, "malformed framing header", orchRejects, "HTTP/1.1 200 OK\r\nContent-Length : 0\r\n\r\n", rejectedByOrch(errResponseFraming, `(?i)content-length|transfer-encoding`), nil},
 	{kindResponse, "malformed status line", netHTTPRejects, "HTTP/1.1 200OK\r\n\r\n", rejectedByNetHTTP(`^HTTP/1\.[01] [ \t]*[0-9]{3}[^ 0-9]`), nil},
 	{kindResponse, "invalid framing without a body", netHTTPRejects, "HTTP/1.1 204 No Content\r\nContent-Length: -1\r\n\r\n", rejectedByNetHTTP(`^HTTP/1\.[01] +(1..|204|304)`, `(?i)content-length|transfer-encoding`), nil},
 	{kindResponse, "malformed header line", netHTTPRejects, "HTTP/1.1 200 OK\r\nX: a\x01\r\nno colon\r\n\r\n", rejectedByNetHTTP(`[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]|\r[^\n]|\n[ \t]|\n[^:\r\n]+\r?\n|\n:|\n[^:\n]*[^-!#$%&'*+.^_\x60|~0-9A-Za-z:\n][^:\n]*:|^HTTP/1\.[01] +\t`), nil},
 }
 
-// rejectedByNative matches input that contains every pattern, that net/http accepts, and that the
-// native path rejects with err, or with any error if err is nil.
-func rejectedByNative(err error, patterns ...string) func(*comparison) bool {
+// rejectedByOrch matches input that contains every pattern, that net/http accepts, and that the
+// proxy rejects with err, or with any error if err is nil.
+func rejectedByOrch(err error, patterns ...string) func(*comparison) bool {
 	matches := matchesAll(patterns)
 	return func(v *comparison) bool {
-		return v.nativeErr != nil && (err == nil || errors.Is(v.nativeErr, err)) && v.referenceErr == nil && matches(v.in)
+		return v.orchErr != nil && (err == nil || errors.Is(v.orchErr, err)) && v.referenceErr == nil && matches(v.in)
 	}
 }
 
 // rejectedByNetHTTP matches input that contains every pattern and that only net/http rejects.
 func rejectedByNetHTTP(patterns ...string) func(*comparison) bool {
 	matches := matchesAll(patterns)
-	return func(v *comparison) bool { return v.nativeErr == nil && v.referenceErr != nil && matches(v.in) }
+	return func(v *comparison) bool { return v.orchErr == nil && v.referenceErr != nil && matches(v.in) }
 }
 
 func matchesAll(patterns []string) func([]byte) bool {
@@ -374,10 +374,10 @@ func matchesAll(patterns []string) func([]byte) bool {
 	}
 }
 
-// normalizeEscapes escapes the native target as net/url would.
-func normalizeEscapes(native, reference *parsedMessage) {
-	if url, err := url.ParseRequestURI(native.target); err == nil {
-		native.target = url.RequestURI()
+// normalizeEscapes escapes orch's target as net/url would.
+func normalizeEscapes(orch, reference *parsedMessage) {
+	if url, err := url.ParseRequestURI(orch.target); err == nil {
+		orch.target = url.RequestURI()
 	}
 }
 

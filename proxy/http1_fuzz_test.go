@@ -295,8 +295,8 @@ func FuzzComposedChunks(f *testing.F) {
 	})
 }
 
-// fuzzComposed seeds a fuzz target with random choices, so that a plain test run also compares the
-// two paths.
+// fuzzComposed seeds a fuzz target with random choices, so that a plain test run also compares orch
+// with net/http.
 func fuzzComposed(f *testing.F, test func(*testing.T, fuzzChoices)) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 2000 {

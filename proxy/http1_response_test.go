@@ -82,21 +82,22 @@ func TestRepairedResponsesForEveryClient(t *testing.T) {
 		okLine + "Content-Type: text/plain\r\nTransfer-Encoding: chunked\r\n\r\na000 \n" + text + "\n0\n\n" + secondResponse,
 	}
 
-	for _, pp := range []protocolPair{{}, {secure: true}, {clientHTTP2: true}} {
+	forEachPairThat(t, func(pp protocolPair) bool { return !pp.rowHTTP2 }, func(t *testing.T, pp protocolPair) {
 		for _, compress := range []bool{false, true} {
 			for _, reply := range replies {
-				table := untimedTable(scriptedRow(t, 1, func(c *scriptedConn) {
+				table := withKeepAlive(untimedTable(scriptedRow(t, 1, func(c *scriptedConn) {
 					for c.readHeader() != "" {
 						c.send(reply)
 					}
-				}))
+				})))
 				table.Services[0].Compress = compress
 				c := pp.start(t, Config{}, table)
 				c.transport.DisableCompression = false
 
 				for range 2 {
 					if resp, body := c.get(t, "/"); body != text || resp.Uncompressed != compress {
-						t.Errorf("%+v, compress %t: got %s with %d bytes, want the text alone", pp, compress, resp.Status, len(body))
+						t.Errorf("compress %t: got %s with %d bytes, want the text alone",
+							compress, resp.Status, len(body))
 					}
 				}
 
@@ -104,7 +105,7 @@ func TestRepairedResponsesForEveryClient(t *testing.T) {
 				c.proxy.stop()
 			}
 		}
-	}
+	})
 }
 
 // TestLateBodyDoesNotFailTheNextRequest has a body that nothing announces, and that arrives after the next request.
@@ -208,7 +209,7 @@ func FuzzResponseIsolation(f *testing.F) {
 	f.Add([]byte(okLine+"Content-Length: 38\r\n\r\n"), true)
 
 	row := &poisoningRow{}
-	table := untimedTable(scriptedRow(f, 1, row.serve))
+	table := withKeepAlive(untimedTable(scriptedRow(f, 1, row.serve)))
 	table.Services[0].HealthPath = ""
 	p := startProxyWith(f, Config{Node: "n1", DialTimeout: testTimeout, Hold: time.Millisecond}, &turnCounter{}, table)
 

@@ -131,7 +131,8 @@ func expectOnlyValidPaths(t *testing.T, paths []string) {
 
 func TestSmugglingPastNetHTTP(t *testing.T) {
 	s := &seenPaths{}
-	sendAmbiguousRequests(t, startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, s.ServeHTTP))), false)
+	table := withKeepAlive(actsTable(1, startBackend(t, 1, s.ServeHTTP)))
+	sendAmbiguousRequests(t, startProxy(t, "n1", &turnCounter{}, table), false)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	expectOnlyValidPaths(t, s.paths)
@@ -181,9 +182,9 @@ http {
 			t.Fatalf("nginx does not listen: %v\n%s", err, log)
 		}
 	}
-	sendAmbiguousRequests(t, startProxy(t, "n1", &turnCounter{}, actsTable(1, Row{
+	sendAmbiguousRequests(t, startProxy(t, "n1", &turnCounter{}, withKeepAlive(actsTable(1, Row{
 		Number: 1, Generation: 1, Node: "n1", Addr: addr, Direct: true,
-	})), true)
+	}))), true)
 	testClient(t).CloseIdleConnections()
 	stop()
 	log, err := os.ReadFile(filepath.Join(dir, "access.log"))

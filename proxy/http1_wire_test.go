@@ -92,6 +92,7 @@ func (w wireCase) run(t *testing.T) {
 	steps := slices.Clone(w.row)
 	row := startWireRow(t, append(steps, probe))
 	table := actsTable(1, Row{Number: 1, Generation: 1, Node: "n1", Addr: row.l.Addr().String(), Direct: true})
+	table = withKeepAlive(withoutBuffer(table)) // so that the row sees every byte, on one connection
 	table.Services[0].DebugHeaders, table.Services[0].HealthPath, table.Services[0].Timeout = false, "", wireTimeout
 	cfg := Config{Node: "n1", Hold: 50 * time.Millisecond}
 	if w.configure != nil {

@@ -63,7 +63,7 @@ func refusingRow(number int) Row {
 func TestHTTP2RetriesOnlyIdempotentRequestsAfterDelivery(t *testing.T) {
 	for method, want := range map[string]int{"GET": 200, "POST": 502} {
 		var died atomic.Int64
-		p := startHTTP2Proxy(t, untimedTable(killableRow(t, 1, &died), startBackend(t, 2, nil)))
+		p := startHTTP2Proxy(t, untimedTable(protocolPair{}.killableRow(t, 1, &died), startBackend(t, 2, nil)))
 		if status, body, err := p.send(t.Context(), method, "/die", nil); status != want || died.Load() != 1 {
 			t.Errorf("%s: %d %q, %v, after %d deliveries to row 1; want %d after 1", method, status, body, err, died.Load(), want)
 		}

@@ -8,6 +8,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptrace"
 	"net/textproto"
@@ -35,7 +36,7 @@ func http2Client(t *testing.T) *http.Client {
 // trailers in both directions.
 func TestHTTP2Streams(t *testing.T) {
 	seen := make(chan string)
-	addr := startTLS(t, t.TempDir(), untimedTable(startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+	row := startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		http.NewResponseController(w).EnableFullDuplex()
 		w.Header().Set("Link", "</a.css>")
 		w.WriteHeader(http.StatusEarlyHints)
@@ -47,7 +48,8 @@ func TestHTTP2Streams(t *testing.T) {
 			http.NewResponseController(w).Flush()
 		}
 		w.Header().Set("X-Sum", r.Trailer.Get("X-Sum"))
-	})))
+	})
+	addr := startTLS(t, t.TempDir(), withoutBuffer(untimedTable(row)))
 	body, client := io.Pipe()
 	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{
 		Got1xxResponse: func(code int, h textproto.MIMEHeader) error {
@@ -188,7 +190,7 @@ func TestHTTP2Drains(t *testing.T) {
 type http2TestConn struct {
 	*http2.Framer
 	t    *testing.T
-	conn *tls.Conn
+	conn net.Conn
 	next uint32
 }
 
@@ -201,6 +203,12 @@ func dialHTTP2(t *testing.T, addr string, window uint32) *http2TestConn {
 	}
 	t.Cleanup(func() { c.Close() })
 	c.SetDeadline(time.Now().Add(testTimeout))
+	return beginHTTP2(t, c, window)
+}
+
+// beginHTTP2 sends the connection preface on c.
+func beginHTTP2(t *testing.T, c net.Conn, window uint32) *http2TestConn {
+	t.Helper()
 	io.WriteString(c, http2.ClientPreface)
 	f := &http2TestConn{http2.NewFramer(c, c), t, c, 1}
 	f.ReadMetaHeaders = hpack.NewDecoder(4096, nil)
@@ -220,9 +228,16 @@ func (c *http2TestConn) sendHeaders(end bool, pairs ...string) uint32 {
 	}
 	id := c.next
 	c.next += 2
-	if err := c.WriteHeaders(http2.HeadersFrameParam{
-		StreamID: id, BlockFragment: b.Bytes(), EndStream: end, EndHeaders: true,
-	}); err != nil {
+
+	const frameSize = 16 << 10 // what every peer accepts
+	part := b.Next(frameSize)
+	first := http2.HeadersFrameParam{StreamID: id, BlockFragment: part, EndStream: end, EndHeaders: b.Len() == 0}
+	err := c.WriteHeaders(first)
+	for err == nil && b.Len() > 0 {
+		part = b.Next(frameSize)
+		err = c.WriteContinuation(id, b.Len() == 0, part)
+	}
+	if err != nil {
 		c.t.Fatal(err)
 	}
 	return id

@@ -14,15 +14,6 @@ import (
 // roomForUploads is how many uploads of a whole window may wait in these tests.
 const roomForUploads = 3
 
-func forEachHTTP2Path(t *testing.T, test func(*testing.T, protocolPair)) {
-	forEachProtocolPair(t, func(t *testing.T, pp protocolPair) {
-		if pp.clientHTTP2 {
-			t.Parallel()
-			test(t, pp)
-		}
-	})
-}
-
 // uploadSite is a proxy with little memory for uploads, in a planned pause.
 type uploadSite struct {
 	*optionClient
@@ -32,10 +23,11 @@ type uploadSite struct {
 }
 
 func startUploadSite(t *testing.T, pp protocolPair, handler http.HandlerFunc) *uploadSite {
-	s := &uploadSite{t: t, serving: untimedTable(pp.startRow(t, 1, handler)), results: make(chan string, 100)}
+	row := pp.startRow(t, 1, handler)
+	s := &uploadSite{t: t, serving: withoutBuffer(untimedTable(row)), results: make(chan string, 100)}
 	s.serving.Services[0].MaxBody = 0
 
-	paused := withExpected(untimedTable())
+	paused := withExpected(withoutBuffer(untimedTable()))
 	paused.Services[0].MaxBody = 0
 	s.optionClient = pp.start(t, Config{bufferMemory: roomForUploads * http2StreamWindow, PlannedHold: time.Hour}, paused)
 	return s
@@ -90,7 +82,7 @@ func (s *uploadSite) wantReserved(windows int64) {
 }
 
 func TestWaitingUploadsShareTheNodesMemory(t *testing.T) {
-	forEachHTTP2Path(t, func(t *testing.T, pp protocolPair) {
+	forEachHTTP2Client(t, func(t *testing.T, pp protocolPair) {
 		const size, surplus = 4 * http2StreamWindow, 2
 		s := startUploadSite(t, pp, echoBodySize)
 
@@ -109,7 +101,7 @@ func TestWaitingUploadsShareTheNodesMemory(t *testing.T) {
 }
 
 func TestSmallBodiesWaitAlthoughTheMemoryIsFull(t *testing.T) {
-	forEachHTTP2Path(t, func(t *testing.T, pp protocolPair) {
+	forEachHTTP2Client(t, func(t *testing.T, pp protocolPair) {
 		s := startUploadSite(t, pp, func(_ http.ResponseWriter, r *http.Request) {
 			if n, err := io.Copy(io.Discard, r.Body); err != nil || n != smallUpload {
 				t.Errorf("the container got %d bytes, %v; want %d", n, err, smallUpload)
@@ -129,7 +121,7 @@ func TestSmallBodiesWaitAlthoughTheMemoryIsFull(t *testing.T) {
 }
 
 func TestUploadsToAStalledContainerShareTheNodesMemory(t *testing.T) {
-	forEachHTTP2Path(t, func(t *testing.T, pp protocolPair) {
+	forEachHTTP2Client(t, func(t *testing.T, pp protocolPair) {
 		const size = 32 << 20 // more than the sockets hold
 		resume := make(chan struct{})
 		s := startUploadSite(t, pp, func(w http.ResponseWriter, r *http.Request) {
@@ -155,7 +147,7 @@ func TestUploadsToAStalledContainerShareTheNodesMemory(t *testing.T) {
 
 // An idle gRPC stream or a slow client holds nothing, because the proxy is waiting for its data.
 func TestSlowClientsReserveNoMemory(t *testing.T) {
-	forEachHTTP2Path(t, func(t *testing.T, pp protocolPair) {
+	forEachHTTP2Client(t, func(t *testing.T, pp protocolPair) {
 		const clients = 3 * roomForUploads
 		arrived := make(chan struct{}, clients)
 		s := startUploadSite(t, pp, func(w http.ResponseWriter, r *http.Request) {
@@ -184,7 +176,7 @@ func TestSlowClientsReserveNoMemory(t *testing.T) {
 }
 
 func TestSilentUploadReleasesItsMemoryAfterThePause(t *testing.T) {
-	forEachHTTP2Path(t, func(t *testing.T, pp protocolPair) {
+	forEachHTTP2Client(t, func(t *testing.T, pp protocolPair) {
 		s := startUploadSite(t, pp, echoBodySize)
 		body, sender := io.Pipe()
 		defer sender.Close()

@@ -46,32 +46,32 @@ func awaitMetrics(t *testing.T, r *prometheus.Registry, want ...string) {
 	}
 }
 
-func TestMetricsTrackRequests(t *testing.T) { onBothPaths(t, testMetricsTrackRequests) }
+func TestMetricsTrackRequests(t *testing.T) { forEachPlainPair(t, testMetricsTrackRequests) }
 
-func testMetricsTrackRequests(t *testing.T, via requestPath) {
+func testMetricsTrackRequests(t *testing.T, pp protocolPair) {
 	entered, release := make(chan struct{}), make(chan struct{})
-	slow := startBackend(t, 2, func(_ http.ResponseWriter, r *http.Request) {
+	slow := pp.startRow(t, 2, func(_ http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/held" {
 			entered <- struct{}{}
 			<-release
 		}
 	})
-	dead := startBackend(t, 1, nil)
+	dead := pp.startRow(t, 1, nil)
 	dead.Addr = testutil.ReserveAddr()
 	registry := prometheus.NewRegistry()
-	p := via.startWithConfig(t, Config{Registry: registry}, actsTable(1, dead, slow))
+	p := startWithConfig(t, Config{Registry: registry}, actsTable(1, dead, slow))
 	for range 4 { // the first turn goes to row 1, which is down and is then ejected
-		if resp, body := doRequest(t, "GET", p.url+"/", ""); resp.StatusCode != 200 {
+		if resp, body := pp.do(t, "GET", p.url+"/", ""); resp.StatusCode != 200 {
 			t.Fatalf("unexpected response %s %s", resp.Status, body)
 		}
 	}
-	if resp, _ := doRequest(t, "GET", p.url+"/api/v1/_health", ""); resp.StatusCode != 403 {
+	if resp, _ := pp.do(t, "GET", p.url+"/api/v1/_health", ""); resp.StatusCode != 403 {
 		t.Errorf("unexpected status %s", resp.Status)
 	}
 	held := make(chan struct{})
 	go func() {
 		defer close(held)
-		if resp, err := testClient(t).Get(p.url + "/held"); err == nil {
+		if resp, err := pp.client(t).Get(p.url + "/held"); err == nil {
 			resp.Body.Close()
 		}
 	}()
@@ -96,9 +96,7 @@ func testMetricsTrackRequests(t *testing.T, via requestPath) {
 			t.Errorf("%s is 0:\n%s", series, text)
 		}
 	}
-	if !via.netHTTP {
-		awaitMetrics(t, registry, `orch_proxy_connections_total 1`, `orch_proxy_connections 1`)
-	}
+	awaitMetrics(t, registry, `orch_proxy_connections_total 1`, `orch_proxy_connections 1`)
 }
 
 // TestMetricNamesAreStable matters because dashboards and alerts rely on names, types and labels.

@@ -80,19 +80,19 @@ func TestOnlyAdmittedOutsideRequestsUseAPreview(t *testing.T) {
 }
 
 func TestPreviewIsUsedUntilTheResponseEnds(t *testing.T) {
-	onBothPaths(t, func(t *testing.T, via requestPath) {
+	forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
 		var open atomic.Int64
-		table := previewTable("", startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) {
+		table := previewTable("", pp.startRow(t, 1, func(w http.ResponseWriter, _ *http.Request) {
 			if n := open.Load(); n != 1 {
 				t.Errorf("%d open uses during the request, want 1", n)
 			}
 		}))
 		table.Services[0].Routes = []string{"a.test/api"}
-		p := via.startWithConfig(t, Config{UsePreview: func(string) func() { open.Add(1); return func() { open.Add(-1) } }}, table)
+		p := startWithConfig(t, Config{UsePreview: func(string) func() { open.Add(1); return func() { open.Add(-1) } }}, table)
 		for path, want := range map[string]string{"/api": "200 OK ", "/other": "404 Not Found noindex"} {
 			req, _ := http.NewRequest("GET", p.url+path, nil)
 			req.Host = "a.test"
-			resp, err := testClient(t).Do(req)
+			resp, err := pp.client(t).Do(req)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"runtime"
 	"strings"
 	"sync"
@@ -106,19 +105,6 @@ func (r *suspectRecorder) count() int {
 	return len(r.rows)
 }
 
-// requestPath starts proxies that serve HTTP/1 natively or, if netHTTP is set, with net/http.
-type requestPath struct{ netHTTP bool }
-
-// onBothPaths runs a test on the native path and on the net/http path, at the same time.
-func onBothPaths(t *testing.T, test func(*testing.T, requestPath)) {
-	for name, via := range map[string]requestPath{"native": {}} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			test(t, via)
-		})
-	}
-}
-
 // testProxy is a running proxy in front of in-process backends.
 type testProxy struct {
 	*Proxy
@@ -128,11 +114,6 @@ type testProxy struct {
 }
 
 func startProxy(t testing.TB, name string, source *turnCounter, table Table) *testProxy {
-	t.Helper()
-	return requestPath{}.startProxy(t, name, source, table)
-}
-
-func (via requestPath) startProxy(t testing.TB, name string, source *turnCounter, table Table) *testProxy {
 	t.Helper()
 	return startProxyWith(t, Config{Node: name, Hold: 200 * time.Millisecond}, source, table)
 }
@@ -166,49 +147,46 @@ func startProxyWith(t testing.TB, cfg Config, source *turnCounter, table Table, 
 	return p
 }
 
-// startBackend starts a row that is served by f, or responds with its number if f is nil.
+// startBackend is startRow for a row that uses HTTP/1.1.
 func startBackend(t *testing.T, number int, f http.HandlerFunc) Row {
 	t.Helper()
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if f != nil {
-			f(w, r)
-			return
-		}
-		if r.URL.Path == "/health" {
-			return
-		}
-		fmt.Fprint(w, number)
-	}))
-	t.Cleanup(s.Close)
-	return Row{Number: number, Generation: 1, Node: "n1", Addr: s.Listener.Addr().String(), Direct: true}
+	return protocolPair{}.startRow(t, number, f)
 }
 
-func startBackends(t *testing.T, n int) []Row {
-	var out []Row
-	for i := range n {
-		out = append(out, startBackend(t, i+1, nil))
-	}
-	return out
-}
+func startBackends(t *testing.T, n int) []Row { return protocolPair{}.startRows(t, n) }
 
+// actsTable returns a table whose service forwards as it does under orchd without any setting.
 func actsTable(index uint64, rows ...Row) Table {
 	return Table{Index: index, Services: []Service{{
 		Name: "acts", Routes: []string{"/"}, Mode: "leased", Rows: rows, HealthPath: "/health", DebugHeaders: true,
 		Uncounted: []string{"/api/v1/_"}, MaxBody: 1 << 20, Timeout: 2 * time.Second,
+		Buffer: true, KeepAliveIfBusy: true,
 	}}}
 }
 
-// TestRoundRobinOrder checks the exact order of rows for one client on one node.
-func TestRoundRobinOrder(t *testing.T) { onBothPaths(t, testRoundRobinOrder) }
+// withoutBuffer is "buffer: false", for a test in which a body must stream.
+func withoutBuffer(table Table) Table {
+	table.Services[0].Buffer = false
+	return table
+}
 
-func testRoundRobinOrder(t *testing.T, via requestPath) {
+// withKeepAlive is "keep_alive: true", for a test of the connections that are kept to a row.
+func withKeepAlive(table Table) Table {
+	table.Services[0].KeepAliveIfBusy = false
+	return table
+}
+
+// TestRoundRobinOrder checks the exact order of rows for one client on one node.
+func TestRoundRobinOrder(t *testing.T) { forEachPlainPair(t, testRoundRobinOrder) }
+
+func testRoundRobinOrder(t *testing.T, pp protocolPair) {
 	for _, mode := range []string{"leased", "exact"} {
-		table := actsTable(1, startBackends(t, 3)...)
+		table := actsTable(1, pp.startRows(t, 3)...)
 		table.Services[0].Mode = mode
-		p := via.startProxy(t, "n1", &turnCounter{}, table)
+		p := startProxy(t, "n1", &turnCounter{}, table)
 		var got string
 		for range 12 {
-			resp, body := doRequest(t, "GET", p.url+"/api/v1/x", "")
+			resp, body := pp.do(t, "GET", p.url+"/api/v1/x", "")
 			got += body
 			if source := resp.Header.Get("X-Orch-Turn"); !strings.HasSuffix(source, mode) {
 				t.Errorf("turn %q, want %s", source, mode)
@@ -222,28 +200,30 @@ func testRoundRobinOrder(t *testing.T, via requestPath) {
 
 // TestLoadIsEvenAcrossThreeNodes checks that each row gets its share within 7 requests for leased
 // turns and 1 for exact turns, and that every request is counted once.
-func TestLoadIsEvenAcrossThreeNodes(t *testing.T) { onBothPaths(t, testLoadIsEvenAcrossThreeNodes) }
+func TestLoadIsEvenAcrossThreeNodes(t *testing.T) {
+	forEachPlainPair(t, testLoadIsEvenAcrossThreeNodes)
+}
 
-func testLoadIsEvenAcrossThreeNodes(t *testing.T, via requestPath) {
+func testLoadIsEvenAcrossThreeNodes(t *testing.T, pp protocolPair) {
 	for mode, slack := range map[string]int{"leased": 7, "exact": 1} {
 		t.Run(mode, func(t *testing.T) {
-			table := actsTable(1, startBackends(t, 5)...)
+			table := actsTable(1, pp.startRows(t, 5)...)
 			table.Services[0].Mode = mode
 			source := &turnCounter{delay: 2 * time.Millisecond}
-			const total = 6000
+			const total = 1500
 			var mu sync.Mutex
 			shares := map[string]int{}
 			var nodes []*testProxy
 			var wg sync.WaitGroup
 			for i := range 3 {
-				p := via.startProxy(t, fmt.Sprintf("n%d", i+1), source, table)
+				p := startProxy(t, fmt.Sprintf("n%d", i+1), source, table)
 				nodes = append(nodes, p)
 				var left atomic.Int64
 				left.Store(total / 3)
 				for range 8 {
 					wg.Go(func() {
 						for left.Add(-1) >= 0 {
-							_, body := doRequest(t, "GET", p.url+"/api/v1/x", "")
+							_, body := pp.do(t, "GET", p.url+"/api/v1/x", "")
 							mu.Lock()
 							shares[body]++
 							mu.Unlock()
@@ -269,16 +249,16 @@ func testLoadIsEvenAcrossThreeNodes(t *testing.T, via requestPath) {
 
 // TestLocalTurnsWithoutQuorum checks that requests continue on local turns, that this is reported,
 // and that their count is not lost.
-func TestLocalTurnsWithoutQuorum(t *testing.T) { onBothPaths(t, testLocalTurnsWithoutQuorum) }
+func TestLocalTurnsWithoutQuorum(t *testing.T) { forEachPlainPair(t, testLocalTurnsWithoutQuorum) }
 
-func testLocalTurnsWithoutQuorum(t *testing.T, via requestPath) {
+func testLocalTurnsWithoutQuorum(t *testing.T, pp protocolPair) {
 	source := &turnCounter{}
-	p := via.startProxy(t, "n1", source, actsTable(1, startBackends(t, 3)...))
-	doRequest(t, "GET", p.url+"/api/v1/x", "")
+	p := startProxy(t, "n1", source, actsTable(1, pp.startRows(t, 3)...))
+	pp.do(t, "GET", p.url+"/api/v1/x", "")
 	source.failing.Store(true)
 	var last string
 	for range 30 {
-		resp, _ := doRequest(t, "GET", p.url+"/api/v1/x", "")
+		resp, _ := pp.do(t, "GET", p.url+"/api/v1/x", "")
 		last = resp.Header.Get("X-Orch-Turn")
 	}
 	if !strings.HasSuffix(last, "local") {
@@ -293,7 +273,7 @@ func testLocalTurnsWithoutQuorum(t *testing.T, via requestPath) {
 		if time.Now().After(deadline) {
 			t.Fatalf("turn = %q after the quorum returned, want a leased one", last)
 		}
-		resp, _ := doRequest(t, "GET", p.url+"/other", "")
+		resp, _ := pp.do(t, "GET", p.url+"/other", "")
 		last = resp.Header.Get("X-Orch-Turn")
 	}
 	p.stop()
@@ -303,36 +283,30 @@ func testLocalTurnsWithoutQuorum(t *testing.T, via requestPath) {
 }
 
 // TestRetries checks which failures are retried on another row.
-func TestRetries(t *testing.T) { onBothPaths(t, testRetries) }
+func TestRetries(t *testing.T) { forEachPlainPair(t, testRetries) }
 
-func testRetries(t *testing.T, via requestPath) {
-	closed := func(number int) Row {
-		return Row{Number: number, Generation: 1, Addr: testutil.ReserveAddr(), Direct: true}
-	}
+func testRetries(t *testing.T, pp protocolPair) {
+	closed := func(number int) Row { return pp.rowAt(number, testutil.ReserveAddr()) }
 	hangup := func(number int) Row { // reads the request and closes the connection
-		return startBackend(t, number, func(w http.ResponseWriter, r *http.Request) {
-			if r.URL.Path == "/health" {
-				return
-			}
-			io.Copy(io.Discard, r.Body)
-			c, _, err := http.NewResponseController(w).Hijack()
-			if err == nil {
-				c.Close()
+		return pp.startRow(t, number, func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path != "/health" {
+				io.Copy(io.Discard, r.Body)
+				dropConnection(r)
 			}
 		})
 	}
 	crashed := func(number int) Row {
-		return startBackend(t, number, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(500) })
+		return pp.startRow(t, number, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(500) })
 	}
 	failing := func(number int) Row { // an application error, not a crash
-		return startBackend(t, number, func(w http.ResponseWriter, r *http.Request) {
+		return pp.startRow(t, number, func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path != "/health" {
 				w.WriteHeader(500)
 			}
 		})
 	}
 	otherHealthPath := func(number int) Row { // like failing, with a different health path
-		row := startBackend(t, number, func(w http.ResponseWriter, r *http.Request) {
+		row := pp.startRow(t, number, func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path != "/older" {
 				w.WriteHeader(500)
 			}
@@ -341,7 +315,7 @@ func testRetries(t *testing.T, via requestPath) {
 		return row
 	}
 	withHealthHost := func(number int) Row { // like failing, with a health check that needs a Host header and returns 204
-		row := startBackend(t, number, func(w http.ResponseWriter, r *http.Request) {
+		row := pp.startRow(t, number, func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path != "/named" || r.Host != "shop.example" {
 				w.WriteHeader(500)
 				return
@@ -361,7 +335,7 @@ func testRetries(t *testing.T, via requestPath) {
 		{"POST, not connected", "POST", "body", closed, 200, true},
 		{"GET, cut off", "GET", "", hangup, 200, true},
 		{"POST, cut off", "POST", "body", hangup, 502, true},
-		{"PUT with a body, cut off", "PUT", "body", hangup, 502, true},
+		{"PUT with a body, cut off", "PUT", "body", hangup, 200, true},
 		{"GET, crashed", "GET", "", crashed, 200, true},
 		{"POST, crashed", "POST", "body", crashed, 500, true},
 		{"GET, application error", "GET", "", failing, 500, false},
@@ -369,16 +343,12 @@ func testRetries(t *testing.T, via requestPath) {
 		{"GET, application error with a health host", "GET", "", withHealthHost, 500, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, c.first(1), startBackend(t, 2, nil)))
-			resp, body := doRequest(t, c.method, p.url+"/api/v1/x", c.body)
-			want := c.want
-			if c.name == "PUT with a body, cut off" && !via.netHTTP {
-				want = 200 // the body is still buffered, and PUT is idempotent
+			p := startProxy(t, "n1", &turnCounter{}, actsTable(1, c.first(1), pp.startRow(t, 2, nil)))
+			resp, body := pp.do(t, c.method, p.url+"/api/v1/x", c.body)
+			if resp.StatusCode != c.want {
+				t.Errorf("response = %s %q, want %d", resp.Status, body, c.want)
 			}
-			if resp.StatusCode != want {
-				t.Errorf("response = %s %q, want %d", resp.Status, body, want)
-			}
-			if want == 502 && (!strings.Contains(body, `"code":502`) || strings.Contains(body, "127.0.0.1")) {
+			if c.want == 502 && (!strings.Contains(body, `"code":502`) || strings.Contains(body, "127.0.0.1")) {
 				t.Errorf("body = %q, want a JSON 502 without the row's address", body)
 			}
 			if got := p.suspected.count() > 0; got != c.suspect {
@@ -388,44 +358,50 @@ func testRetries(t *testing.T, via requestPath) {
 	}
 }
 
-func TestLastRowIsTriedAfterFailure(t *testing.T) { onBothPaths(t, testLastRowIsTriedAfterFailure) }
+func TestLastRowIsTriedAfterFailure(t *testing.T) {
+	forEachPlainPair(t, testLastRowIsTriedAfterFailure)
+}
 
-func testLastRowIsTriedAfterFailure(t *testing.T, via requestPath) {
+func testLastRowIsTriedAfterFailure(t *testing.T, pp protocolPair) {
 	var broken atomic.Bool
-	p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) {
+	row := pp.startRow(t, 1, func(w http.ResponseWriter, _ *http.Request) {
 		if broken.Load() {
 			w.WriteHeader(500)
 		}
-	})))
+	})
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, row))
 	broken.Store(true)
-	doRequest(t, "GET", p.url+"/", "")
+	pp.do(t, "GET", p.url+"/", "")
 	broken.Store(false)
-	if resp, _ := doRequest(t, "GET", p.url+"/", ""); resp.StatusCode != 200 {
+	if resp, _ := pp.do(t, "GET", p.url+"/", ""); resp.StatusCode != 200 {
 		t.Errorf("status = %s, want 200", resp.Status)
 	}
 }
 
 // TestRequestWaitsForRow checks that a request waits when no row is in rotation, and gets a 503 if
 // none appears.
-func TestRequestWaitsForRow(t *testing.T) { onBothPaths(t, testRequestWaitsForRow) }
+func TestRequestWaitsForRow(t *testing.T) { forEachPlainPair(t, testRequestWaitsForRow) }
 
-func testRequestWaitsForRow(t *testing.T, via requestPath) {
-	p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1))
-	resp, body := doRequest(t, "GET", p.url+"/", "")
+func testRequestWaitsForRow(t *testing.T, pp protocolPair) {
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1))
+	resp, body := pp.do(t, "GET", p.url+"/", "")
 	if resp.StatusCode != 503 || resp.Header.Get("Retry-After") == "" || !strings.Contains(body, `"code":503`) {
 		t.Errorf("response = %s %q, want 503 with Retry-After", resp.Status, body)
 	}
 	source := &turnCounter{}
 	p = startProxyWith(t, Config{Node: "n1", Hold: testTimeout}, source, untimedTable())
-	conn := dialProxy(t, p)
-	conn.send("GET /api/x HTTP/1.1\r\nHost: h\r\n\r\n")
+	status := make(chan int, 1)
+	go func() {
+		resp, _ := pp.do(t, "GET", p.url+"/api/x", "")
+		status <- resp.StatusCode
+	}()
 	testutil.WaitFor(t, "the waiting request is reported", func() bool { return source.servedCount() == 1 })
-	p.SetTable(untimedTable(startBackend(t, 1, nil)))
-	if header := conn.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 200 ") {
-		t.Errorf("after a row was added: header = %q, want 200", header)
+	p.SetTable(untimedTable(pp.startRow(t, 1, nil)))
+	if got := await(t, status, "the response"); got != 200 {
+		t.Errorf("after a row was added: status = %d, want 200", got)
 	}
 	p.SetTable(Table{Index: 3})
-	if resp, _ := doRequest(t, "GET", p.url+"/", ""); resp.StatusCode != 404 {
+	if resp, _ := pp.do(t, "GET", p.url+"/", ""); resp.StatusCode != 404 {
 		t.Errorf("without a service: status = %s, want 404", resp.Status)
 	}
 }

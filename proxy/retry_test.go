@@ -1,10 +1,8 @@
 package proxy
 
 import (
-	"net"
 	"net/http"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -13,56 +11,43 @@ import (
 )
 
 // killableRow returns a row that shuts down when it gets a request for /die.
-func killableRow(t *testing.T, number int, died *atomic.Int64) Row {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	server := &http.Server{}
-	server.Handler = http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+func (pp protocolPair) killableRow(t *testing.T, number int, died *atomic.Int64) Row {
+	return pp.startRow(t, number, func(_ http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/die" {
 			died.Add(1)
-			server.Close()
+			killRow(r)
 		}
 	})
-	var serving sync.WaitGroup
-	serving.Go(func() { server.Serve(l) })
-	t.Cleanup(func() {
-		server.Close()
-		serving.Wait()
-	})
-	return Row{Number: number, Generation: 1, Node: "n1", Addr: l.Addr().String(), Direct: true}
 }
 
 // TestPoisonRequestKillsAtMostTwoRows sends a request that kills any row that receives it. A
 // non-idempotent one kills only one row.
 func TestPoisonRequestKillsAtMostTwoRows(t *testing.T) {
-	onBothPaths(t, testPoisonRequestKillsAtMostTwoRows)
+	forEachPlainPair(t, testPoisonRequestKillsAtMostTwoRows)
 }
 
-func testPoisonRequestKillsAtMostTwoRows(t *testing.T, via requestPath) {
+func testPoisonRequestKillsAtMostTwoRows(t *testing.T, pp protocolPair) {
 	for method, wantKilled := range map[string]int64{"GET": 2, "PUT": 2, "POST": 1} {
 		for _, warm := range []bool{false, true} {
 			var died atomic.Int64
 			var rows []Row
 			for i := range 5 {
-				rows = append(rows, killableRow(t, i+1, &died))
+				rows = append(rows, pp.killableRow(t, i+1, &died))
 			}
-			p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, rows...))
+			p := startProxy(t, "n1", &turnCounter{}, withKeepAlive(actsTable(1, rows...)))
 			for range rows {
 				if warm { // gives each row an idle connection
-					doRequest(t, "GET", p.url+"/", "")
+					pp.do(t, "GET", p.url+"/", "")
 				}
 			}
-			resp, body := doRequest(t, method, p.url+"/die", "")
+			resp, body := pp.do(t, method, p.url+"/die", "")
 			if resp.StatusCode != 502 || !strings.Contains(body, "may have been processed") {
 				t.Errorf("%s: %s %s", method, resp.Status, body)
 			}
 			if n := died.Load(); n != wantKilled {
 				t.Errorf("%s, idle connections %t: %d of 5 died, want %d", method, warm, n, wantKilled)
 			}
-			if resp, _ := doRequest(t, "GET", p.url+"/", ""); resp.StatusCode != 200 {
+			if resp, _ := pp.do(t, "GET", p.url+"/", ""); resp.StatusCode != 200 {
 				t.Errorf("surviving rows: status = %s, want 200", resp.Status)
 			}
 			p.stop()
@@ -72,28 +57,31 @@ func testPoisonRequestKillsAtMostTwoRows(t *testing.T, via requestPath) {
 
 // TestRetryPrefersOtherNodes matters because a container's failure may affect its whole node.
 func TestRetryPrefersOtherNodes(t *testing.T) {
-	var died atomic.Int64
-	one, two, remote := killableRow(t, 1, &died), killableRow(t, 2, &died), startBackend(t, 3, nil)
-	remote.Node = "n2"
-	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, one, two, remote))
-	if resp, body := doRequest(t, "GET", p.url+"/die", ""); resp.StatusCode != 200 || body != "3" || died.Load() != 1 {
-		t.Errorf("response = %s %s with %d rows killed, want 200 from row 3 with 1", resp.Status, body, died.Load())
-	}
+	forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
+		var died atomic.Int64
+		one, two, remote := pp.killableRow(t, 1, &died), pp.killableRow(t, 2, &died), pp.startRow(t, 3, nil)
+		remote.Node = "n2"
+		p := startProxy(t, "n1", &turnCounter{}, actsTable(1, one, two, remote))
+		if resp, body := pp.do(t, "GET", p.url+"/die", ""); resp.StatusCode != 200 || body != "3" || died.Load() != 1 {
+			t.Errorf("response = %s %s with %d rows killed, want 200 from row 3 with 1", resp.Status, body, died.Load())
+		}
+	})
 }
 
 // TestRetriesHaveABudget checks that a delivered request is not resent once the budget is spent.
-func TestRetriesHaveABudget(t *testing.T) { onBothPaths(t, testRetriesHaveABudget) }
+func TestRetriesHaveABudget(t *testing.T) { forEachPlainPair(t, testRetriesHaveABudget) }
 
-func testRetriesHaveABudget(t *testing.T, via requestPath) {
+func testRetriesHaveABudget(t *testing.T, pp protocolPair) {
 	var died atomic.Int64
 	registry := prometheus.NewRegistry()
-	p := via.startWithConfig(t, Config{Registry: registry}, untimedTable(killableRow(t, 1, &died), killableRow(t, 2, &died)))
+	table := untimedTable(pp.killableRow(t, 1, &died), pp.killableRow(t, 2, &died))
+	p := startWithConfig(t, Config{Registry: registry}, table)
 	p.retryBudget.tokens.Store(-1 << 40)
-	if resp, _ := doRequest(t, "GET", p.url+"/die", ""); resp.StatusCode != 502 || died.Load() != 1 {
+	if resp, _ := pp.do(t, "GET", p.url+"/die", ""); resp.StatusCode != 502 || died.Load() != 1 {
 		t.Errorf("status = %s with %d rows killed, want 502 with 1", resp.Status, died.Load())
 	}
 	awaitMetrics(t, registry, `orch_proxy_limits_total{limit="retries"} 1`)
-	if resp, _ := doRequest(t, "POST", p.url+"/", "x"); resp.StatusCode != 200 {
+	if resp, _ := pp.do(t, "POST", p.url+"/", "x"); resp.StatusCode != 200 {
 		t.Errorf("an undelivered request needs no budget: status = %s, want 200", resp.Status)
 	}
 }
@@ -125,23 +113,20 @@ func TestRetryBudgetRefill(t *testing.T) {
 // POST, and no GET if it sends a Keep-Alive timeout.
 func TestExpiringIdleConnectionsAreNotReused(t *testing.T) {
 	t.Parallel()
-	onBothPaths(t, testExpiringIdleConnectionsAreNotReused)
+	forEachClientProtocol(t, testExpiringIdleConnectionsAreNotReused)
 }
 
-func testExpiringIdleConnectionsAreNotReused(t *testing.T, via requestPath) {
+func testExpiringIdleConnectionsAreNotReused(t *testing.T, pp protocolPair) {
 	for method, fields := range map[string]string{"POST": "", "GET": "Keep-Alive: max=5, timeout=1\r\n"} {
-		if method == "GET" && via.netHTTP {
-			continue // net/http retries this on its own
-		}
 		conns := make(chan struct{}, 9)
-		p := via.startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
+		p := startWithConfig(t, Config{}, withKeepAlive(untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
 			conns <- struct{}{}
 			w.readHeader()
 			w.send("HTTP/1.1 200 OK\r\n" + fields + "Content-Length: 0\r\n\r\n")
 			w.readHeader() // closes on the next request
-		})))
+		}))))
 		for range 3 {
-			if resp, body := doRequest(t, method, p.url+"/", ""); resp.StatusCode != 200 {
+			if resp, body := pp.do(t, method, p.url+"/", ""); resp.StatusCode != 200 {
 				t.Errorf("%s: %s %s", method, resp.Status, body)
 			}
 			awaitSweep(t, p.Proxy, (safeIdleMillis+200)*time.Millisecond)

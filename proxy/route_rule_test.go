@@ -1,51 +1,28 @@
 package proxy
 
 import (
-	"io"
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 )
 
-// noRedirectClient does not follow redirects.
-var noRedirectClient = &http.Client{
-	Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 10 * time.Second,
-	CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-}
-
-func getAsBrowser(t *testing.T, url, host string) (*http.Response, string) {
+func (pp protocolPair) getAsBrowser(t *testing.T, url, host string) (*http.Response, string) {
 	t.Helper()
-	req, err := http.NewRequest("GET", url, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	req.Host = host
-	req.Header.Set("Accept", "text/html")
-	resp, err := noRedirectClient.Do(req)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	b, err := io.ReadAll(resp.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return resp, string(b)
+	return pp.do(t, "GET", url, "", "Host", host, "Accept", "text/html")
 }
 
 func TestServiceHeadersOverrideContainer(t *testing.T) {
-	onBothPaths(t, testServiceHeadersOverrideContainer)
+	forEachPlainPair(t, testServiceHeadersOverrideContainer)
 }
 
-func testServiceHeadersOverrideContainer(t *testing.T, via requestPath) {
-	table := actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) {
+func testServiceHeadersOverrideContainer(t *testing.T, pp protocolPair) {
+	table := actsTable(1, pp.startRow(t, 1, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("x-frame-options", "SAMEORIGIN")
 		w.Header().Set("X-Powered-By", "magic")
 		w.Header().Set("X-Kept", "yes")
 	}))
 	table.Services[0].Headers = []Header{{"X-Frame-Options", "DENY"}, {"X-Powered-By", ""}, {"Referrer-Policy", "no-referrer"}}
-	resp, _ := getAsBrowser(t, via.startProxy(t, "n1", &turnCounter{}, table).url, "h")
+	resp, _ := pp.getAsBrowser(t, startProxy(t, "n1", &turnCounter{}, table).url, "h")
 	for name, want := range map[string]string{
 		"X-Frame-Options": "DENY", "X-Powered-By": "", "Referrer-Policy": "no-referrer", "X-Kept": "yes",
 	} {
@@ -56,15 +33,15 @@ func testServiceHeadersOverrideContainer(t *testing.T, via requestPath) {
 }
 
 // TestServiceRedirects checks that the rest of the path and the query are preserved.
-func TestServiceRedirects(t *testing.T) { onBothPaths(t, testServiceRedirects) }
+func TestServiceRedirects(t *testing.T) { forEachPlainPair(t, testServiceRedirects) }
 
-func testServiceRedirects(t *testing.T, via requestPath) {
-	table := actsTable(1, startBackends(t, 1)...)
+func testServiceRedirects(t *testing.T, pp protocolPair) {
+	table := actsTable(1, pp.startRows(t, 1)...)
 	table.Services[0].Redirects = []Redirect{
 		{"/old", "/new"}, {"/old/blog", "https://blog.example"}, {"/home", "/"}, {"/docs", "/manual/"},
 		{"/über", "/about"}, {"www.shop.example", "https://shop.example/"},
 	}
-	p := via.startProxy(t, "n1", &turnCounter{}, table)
+	p := startProxy(t, "n1", &turnCounter{}, table)
 	for from, want := range map[string]string{
 		"h/old": "/new", "h/old/": "/new/", "h/old/a%20b?q=1": "/new/a%20b?q=1", "h/older": "", "h/old/blog/7": "https://blog.example/7", "h/%C3%BCber/x": "/about/x",
 		"h/docs": "/manual/", "h/docs?q": "/manual/?q", "h/docs/a": "/manual/a",
@@ -72,7 +49,7 @@ func testServiceRedirects(t *testing.T, via requestPath) {
 		"WWW.shop.example:80/cart?x": "https://shop.example/cart?x", "www.shop.example/old": "/new", "shop.example/": "",
 	} {
 		host, path, _ := strings.Cut(from, "/")
-		resp, _ := getAsBrowser(t, p.url+"/"+path, host)
+		resp, _ := pp.getAsBrowser(t, p.url+"/"+path, host)
 		if got := resp.Header.Get("Location"); got != want || (resp.StatusCode == 308) != (want != "") {
 			t.Errorf("%s: got %d with Location %q, want %q", from, resp.StatusCode, got, want)
 		}
@@ -80,16 +57,16 @@ func testServiceRedirects(t *testing.T, via requestPath) {
 }
 
 // TestCustomErrorPage checks that browsers get the service's page while no row is available.
-func TestCustomErrorPage(t *testing.T) { onBothPaths(t, testCustomErrorPage) }
+func TestCustomErrorPage(t *testing.T) { forEachPlainPair(t, testCustomErrorPage) }
 
-func testCustomErrorPage(t *testing.T, via requestPath) {
+func testCustomErrorPage(t *testing.T, pp protocolPair) {
 	table := actsTable(1)
 	table.Services[0].Page = "<h1>Back at noon</h1>"
-	p := via.startProxy(t, "n1", &turnCounter{}, table)
-	if resp, body := getAsBrowser(t, p.url, "h"); resp.StatusCode != 503 || body != table.Services[0].Page {
+	p := startProxy(t, "n1", &turnCounter{}, table)
+	if resp, body := pp.getAsBrowser(t, p.url, "h"); resp.StatusCode != 503 || body != table.Services[0].Page {
 		t.Errorf("browser: response = %d %q, want 503 with the page", resp.StatusCode, body)
 	}
-	if resp, body := doRequest(t, "GET", p.url, ""); resp.StatusCode != 503 || !strings.HasPrefix(body, `{"error"`) {
+	if resp, body := pp.do(t, "GET", p.url, ""); resp.StatusCode != 503 || !strings.HasPrefix(body, `{"error"`) {
 		t.Errorf("API client: response = %d %q, want 503 with JSON", resp.StatusCode, body)
 	}
 }

@@ -11,30 +11,30 @@ import (
 
 // TestStripPrefix checks that a service sees paths without its prefix, and that its internal paths
 // stay blocked under any prefix.
-func TestStripPrefix(t *testing.T) {
-	row := startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+func TestStripPrefix(t *testing.T) { forEachPlainPair(t, testStripPrefix) }
+
+func testStripPrefix(t *testing.T, pp protocolPair) {
+	row := pp.startRow(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, r.RequestURI, " ", r.Header.Get("X-Forwarded-Prefix"))
 	})
-	for _, native := range []bool{true, false} {
-		table := actsTable(1, row)
-		s := &table.Services[0]
-		s.StripPrefix, s.Routes = true, []string{"/shop", "/a b", "/shop/old/"}
-		p := startProxyWith(t, Config{Node: "n1", Hold: time.Millisecond}, &turnCounter{}, table)
-		for path, want := range map[string]string{
-			"/shop":                   "/ /shop",
-			"/shop?x=/shop":           "/?x=/shop /shop",
-			"/shop/cart?x=1":          "/cart?x=1 /shop",
-			"/shop/old/cart":          "/cart /shop/old",
-			"/s%68op/a%2Fb":           "/a%2Fb /s%68op",
-			"/a%20b/c%20d":            "/c%20d /a%20b",
-			"/shop/api/v1/_crash":     `"code":403`,
-			"/shop/api/v1/%5Fcrash":   `"code":403`,
-			"/shop/x/../api/v1/_cras": `"code":403`,
-			"/shopping":               `"code":404`,
-		} {
-			if _, got := doRequest(t, "GET", p.url+path, ""); got != want && !(want[0] == '"' && strings.Contains(got, want)) {
-				t.Errorf("native path %t, %s: %s, want %s", native, path, got, want)
-			}
+	table := actsTable(1, row)
+	s := &table.Services[0]
+	s.StripPrefix, s.Routes = true, []string{"/shop", "/a b", "/shop/old/"}
+	p := startProxyWith(t, Config{Node: "n1", Hold: time.Millisecond}, &turnCounter{}, table)
+	for path, want := range map[string]string{
+		"/shop":                   "/ /shop",
+		"/shop?x=/shop":           "/?x=/shop /shop",
+		"/shop/cart?x=1":          "/cart?x=1 /shop",
+		"/shop/old/cart":          "/cart /shop/old",
+		"/s%68op/a%2Fb":           "/a%2Fb /s%68op",
+		"/a%20b/c%20d":            "/c%20d /a%20b",
+		"/shop/api/v1/_crash":     `"code":403`,
+		"/shop/api/v1/%5Fcrash":   `"code":403`,
+		"/shop/x/../api/v1/_cras": `"code":403`,
+		"/shopping":               `"code":404`,
+	} {
+		if _, got := pp.do(t, "GET", p.url+path, ""); got != want && !(want[0] == '"' && strings.Contains(got, want)) {
+			t.Errorf("%s: %s, want %s", path, got, want)
 		}
 	}
 }
@@ -55,14 +55,14 @@ func FuzzEncodedPrefixLen(f *testing.F) {
 }
 
 func TestLocationGetsStrippedPrefixBack(t *testing.T) {
-	onBothPaths(t, func(t *testing.T, via requestPath) {
-		table := actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+	forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
+		table := actsTable(1, pp.startRow(t, 1, func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Location", r.URL.Query().Get("to"))
 			w.WriteHeader(http.StatusFound)
 		}))
 		table.Services[0].StripPrefix, table.Services[0].Routes = true, []string{"/shop", "shared/shop"}
 		table.Services = append(table.Services, Service{Name: "site", Routes: []string{"/login", "shared/"}})
-		p := via.startProxy(t, "n1", &turnCounter{}, table)
+		p := startProxy(t, "n1", &turnCounter{}, table)
 		for _, c := range []struct{ from, location, want string }{
 			{"h/shop/dir", "/dir/", "/shop/dir/"},
 			{"h/s%68op/a", "/b?next=/shop/#top", "/s%68op/b?next=/shop/#top"},
@@ -83,7 +83,7 @@ func TestLocationGetsStrippedPrefixBack(t *testing.T) {
 			{"h/shop/a", "b/", ""},
 		} {
 			host, path, _ := strings.Cut(c.from, "/")
-			resp, _ := getAsBrowser(t, p.url+"/"+path+"?to="+url.QueryEscape(c.location), host)
+			resp, _ := pp.getAsBrowser(t, p.url+"/"+path+"?to="+url.QueryEscape(c.location), host)
 			if c.want == "" {
 				c.want = c.location
 			}
@@ -95,12 +95,12 @@ func TestLocationGetsStrippedPrefixBack(t *testing.T) {
 }
 
 func TestServiceVaryIsAppended(t *testing.T) {
-	onBothPaths(t, func(t *testing.T, via requestPath) {
-		row := startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Vary", "Cookie") })
+	forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
+		row := pp.startRow(t, 1, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Vary", "Cookie") })
 		for value, want := range map[string]string{"Origin": "Cookie, Origin", "": ""} {
 			table := actsTable(1, row)
 			table.Services[0].Headers = []Header{{"vary", value}}
-			resp, _ := getAsBrowser(t, via.startProxy(t, "n1", &turnCounter{}, table).url, "h")
+			resp, _ := pp.getAsBrowser(t, startProxy(t, "n1", &turnCounter{}, table).url, "h")
 			if got := strings.Join(resp.Header.Values("Vary"), ", "); got != want {
 				t.Errorf("with Vary %q in the spec: Vary = %q, want %q", value, got, want)
 			}

@@ -59,25 +59,34 @@ func hostRoutingTable(row func(number int) Row) Table {
 
 // TestHostRouting checks that the host is matched before the path, and that the liveness endpoint
 // works for any host.
-func TestHostRouting(t *testing.T) { onBothPaths(t, testHostRouting) }
+func TestHostRouting(t *testing.T) { forEachPlainPair(t, testHostRouting) }
 
-func testHostRouting(t *testing.T, via requestPath) {
-	row := func(n int) Row { return startBackend(t, n, nil) }
-	p := via.startProxy(t, "n1", &turnCounter{}, hostRoutingTable(row))
+func testHostRouting(t *testing.T, pp protocolPair) {
+	row := func(n int) Row { return pp.startRow(t, n, nil) }
+	p := startProxy(t, "n1", &turnCounter{}, hostRoutingTable(row))
 	for _, v := range hostRoutingCases {
-		for _, target := range []string{v.path, "http://" + v.host + v.path} {
-			if code, got := getRawTarget(t, p, target, v.host); got != v.want && fmt.Sprint(code) != v.want {
-				t.Errorf("%s at %s: %d %q, want %q", target, v.host, code, got, v.want)
-			}
+		resp, got := pp.do(t, "GET", p.url+v.path, "", "Host", v.host)
+		if got != v.want && fmt.Sprint(resp.StatusCode) != v.want {
+			t.Errorf("%s at %s: %d %q, want %q", v.path, v.host, resp.StatusCode, got, v.want)
+		}
+		if pp.clientHTTP2 {
+			continue // it has no absolute targets
+		}
+
+		target := "http://" + v.host + v.path
+		if code, got := getRawTarget(t, p, target, v.host); got != v.want && fmt.Sprint(code) != v.want {
+			t.Errorf("%s: %d %q, want %q", target, code, got, v.want)
 		}
 	}
+
 	p.SetTable(tableWithRoutes(row, []string{"shop.example.com/x"}))
 	for host, want := range map[string]string{
 		"other.example.com": "no service is configured for this host name",
 		"shop.example.com":  "no service has a route for this path",
 	} {
-		if code, got := getRawTarget(t, p, "/", host); code != 404 || !strings.Contains(got, want) {
-			t.Errorf("%s: %d %s, want %q", host, code, got, want)
+		resp, got := pp.do(t, "GET", p.url, "", "Host", host)
+		if resp.StatusCode != 404 || !strings.Contains(got, want) {
+			t.Errorf("%s: %d %s, want %q", host, resp.StatusCode, got, want)
 		}
 	}
 }

@@ -70,6 +70,7 @@ func TestSlowAsynchronousServerIsLeftAlone(t *testing.T) {
 
 func TestSlowUploadsAreNotLate(t *testing.T) {
 	withHealthySite(t, func(t *testing.T, s *virtualSite) {
+		s.service.Buffer = false // so that each upload takes its turn when it arrives
 		s.add(2, asynchronous, working)
 
 		for range 60 { // all on the first container

@@ -6,16 +6,17 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"orch/scripts/testkit/testutil"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/coder/websocket"
 	"github.com/prometheus/client_golang/prometheus"
+
+	"orch/scripts/testkit/testutil"
 )
 
-// These tests check on real connections that each request path feeds the rules of row_choice_test.go.
+// These tests check on real connections that each pair of protocols feeds the rules of row_choice_test.go.
 
 // sendInBackground starts a request that ends with the test at the latest.
 func (c *optionClient) sendInBackground(t *testing.T, target string, body io.Reader) {
@@ -35,7 +36,6 @@ func (c *optionClient) firstRow() *upstream { return c.proxy.routing.Load().serv
 
 func TestRequestIsLateFromItsLastByteToItsHeader(t *testing.T) {
 	forEachProtocolPair(t, func(t *testing.T, pp protocolPair) {
-		t.Parallel()
 		respond := make(chan struct{})
 		row := pp.startRow(t, 1, func(_ http.ResponseWriter, r *http.Request) {
 			io.Copy(io.Discard, r.Body)
@@ -44,7 +44,7 @@ func TestRequestIsLateFromItsLastByteToItsHeader(t *testing.T) {
 			case <-r.Context().Done():
 			}
 		})
-		c := pp.start(t, Config{lateAfter: time.Millisecond}, untimedTable(row))
+		c := pp.start(t, Config{lateAfter: time.Millisecond}, withoutBuffer(untimedTable(row)))
 		u := c.firstRow()
 
 		body, rest := io.Pipe()
@@ -86,37 +86,32 @@ func TestFailingRowIsSkippedAndCounted(t *testing.T) {
 }
 
 func TestNoKeepAliveGivesEachRequestAConnection(t *testing.T) {
-	for name, via := range map[string]struct {
-		protocolPair
-		netHTTP bool
-	}{"http1": {}, "h2c": {protocolPair: protocolPair{clientHTTP2: true}}, "nethttp": {netHTTP: true}} {
-		t.Run(name, func(t *testing.T) {
-			table := untimedTable(startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
-				fmt.Fprint(w, r.Close)
-			}))
-			var dials atomic.Int64
-			dial := func(ctx context.Context, d net.Dialer, network, addr string) (net.Conn, error) {
-				dials.Add(1)
-				return d.DialContext(ctx, network, addr)
-			}
-			c := via.start(t, Config{Dial: dial}, table)
-			c.get(t, "/")
+	forEachClientProtocol(t, func(t *testing.T, pp protocolPair) {
+		table := withKeepAlive(untimedTable(startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+			fmt.Fprint(w, r.Close)
+		})))
+		var dials atomic.Int64
+		dial := func(ctx context.Context, d net.Dialer, network, addr string) (net.Conn, error) {
+			dials.Add(1)
+			return d.DialContext(ctx, network, addr)
+		}
+		c := pp.start(t, Config{Dial: dial}, table)
+		c.get(t, "/")
 
-			changed := table.Services[0]
-			changed.NoKeepAlive = true
-			c.proxy.SetTable(Table{Services: []Service{changed}})
-			for range 3 {
-				if resp, toldToClose := c.get(t, "/"); toldToClose != "true" || resp.Close {
-					t.Errorf("close = %s for the container and %t for the client, want true and false",
-						toldToClose, resp.Close)
-				}
+		changed := table.Services[0]
+		changed.NoKeepAlive = true
+		c.proxy.SetTable(Table{Services: []Service{changed}})
+		for range 3 {
+			if resp, toldToClose := c.get(t, "/"); toldToClose != "true" || resp.Close {
+				t.Errorf("close = %s for the container and %t for the client, want true and false",
+					toldToClose, resp.Close)
 			}
+		}
 
-			if n := dials.Load(); n != 4 {
-				t.Errorf("%d connections for 4 requests, want 4", n)
-			}
-		})
-	}
+		if n := dials.Load(); n != 4 {
+			t.Errorf("%d connections for 4 requests, want 4", n)
+		}
+	})
 }
 
 func TestEventStreamsFreeTheirSlotsUpToALimit(t *testing.T) {
@@ -156,20 +151,18 @@ func TestEventStreamsFreeTheirSlotsUpToALimit(t *testing.T) {
 }
 
 func TestWebSocketsFreeTheirSlots(t *testing.T) {
-	onBothPaths(t, func(t *testing.T, via requestPath) {
-		const sockets = 3
-		p := via.startWithConfig(t, Config{MaxInFlight: 1}, untimedTable(webSocketEchoRow(t, make(chan error, sockets))))
+	const sockets = 3
+	p := startWithConfig(t, Config{MaxInFlight: 1}, untimedTable(webSocketEchoRow(t, make(chan error, sockets))))
 
-		for range sockets {
-			c, _, err := websocket.Dial(t.Context(), p.url, nil)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer c.CloseNow()
+	for range sockets {
+		c, _, err := websocket.Dial(t.Context(), p.url, nil)
+		if err != nil {
+			t.Fatal(err)
 		}
+		defer c.CloseNow()
+	}
 
-		if loads := p.InFlight(); len(loads) != 1 || loads[0].InFlight != sockets {
-			t.Errorf("in flight = %+v, want a drain to wait for %d WebSockets", loads, sockets)
-		}
-	})
+	if loads := p.InFlight(); len(loads) != 1 || loads[0].InFlight != sockets {
+		t.Errorf("in flight = %+v, want a drain to wait for %d WebSockets", loads, sockets)
+	}
 }

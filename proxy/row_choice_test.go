@@ -349,27 +349,28 @@ func TestEjectedRowsAreTheLastResort(t *testing.T) {
 // TestEjectedRowServesWhenOthersAreFull checks that a request tries an ejected row before it is
 // rejected.
 func TestEjectedRowServesWhenOthersAreFull(t *testing.T) {
-	onBothPaths(t, testEjectedRowServesWhenOthersAreFull)
+	forEachPlainPair(t, testEjectedRowServesWhenOthersAreFull)
 }
 
-func testEjectedRowServesWhenOthersAreFull(t *testing.T, via requestPath) {
+func testEjectedRowServesWhenOthersAreFull(t *testing.T, pp protocolPair) {
 	entered, release := make(chan struct{}), make(chan struct{})
-	busy := startBackend(t, 1, func(_ http.ResponseWriter, r *http.Request) {
+	busy := pp.startRow(t, 1, func(_ http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPut {
 			close(entered)
 			<-release
 		}
 	})
-	p := via.startWithConfig(t, Config{MaxInFlight: 1, Hold: 100 * time.Millisecond}, untimedTable(busy, startBackend(t, 2, nil)))
+	table := untimedTable(busy, pp.startRow(t, 2, nil))
+	p := startWithConfig(t, Config{MaxInFlight: 1, Hold: 100 * time.Millisecond}, table)
 	held := make(chan struct{})
 	p.ejectFor(2, time.Minute)
 	go func() {
 		defer close(held)
-		doRequest(t, "PUT", p.url+"/", "x")
+		pp.do(t, "PUT", p.url+"/", "x")
 	}()
 	await(t, entered, "the request that fills the row")
 	for range 3 {
-		if resp, _ := doRequest(t, "POST", p.url+"/", "x"); resp.StatusCode != http.StatusOK {
+		if resp, _ := pp.do(t, "POST", p.url+"/", "x"); resp.StatusCode != http.StatusOK {
 			t.Errorf("status = %s, want 200 from the ejected row", resp.Status)
 		}
 	}

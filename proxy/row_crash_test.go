@@ -17,14 +17,14 @@ import (
 )
 
 // TestCrashFailsNoGET crashes a row under load. It must leave the rotation without any GET failing.
-func TestCrashFailsNoGET(t *testing.T) { onBothPaths(t, testCrashFailsNoGET) }
+func TestCrashFailsNoGET(t *testing.T) { forEachPlainPair(t, testCrashFailsNoGET) }
 
-func testCrashFailsNoGET(t *testing.T, via requestPath) {
+func testCrashFailsNoGET(t *testing.T, pp protocolPair) {
 	var crashed [3]atomic.Bool
 	var after [3]atomic.Int64
 	var list []Row
 	for i := range crashed {
-		list = append(list, startBackend(t, i+1, func(w http.ResponseWriter, r *http.Request) {
+		list = append(list, pp.startRow(t, i+1, func(w http.ResponseWriter, r *http.Request) {
 			switch {
 			case r.Method == http.MethodPost:
 				crashed[i].Store(true)
@@ -34,7 +34,7 @@ func testCrashFailsNoGET(t *testing.T, via requestPath) {
 			}
 		}))
 	}
-	p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, list...))
+	p := startProxy(t, "n1", &turnCounter{}, actsTable(1, list...))
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var wg sync.WaitGroup
@@ -42,7 +42,7 @@ func testCrashFailsNoGET(t *testing.T, via requestPath) {
 	for range 16 {
 		wg.Go(func() {
 			for ctx.Err() == nil {
-				resp, err := testClient(t).Get(p.url + "/api/v1/photos")
+				resp, err := pp.client(t).Get(p.url + "/api/v1/photos")
 				if err != nil {
 					failed.Add(1)
 					continue
@@ -56,9 +56,9 @@ func testCrashFailsNoGET(t *testing.T, via requestPath) {
 			}
 		})
 	}
-	t.Cleanup(testClient(t).CloseIdleConnections)
+	t.Cleanup(pp.client(t).CloseIdleConnections)
 	awaitCount(t, &sent, 200)
-	if resp, body := doRequest(t, "POST", p.url+"/crash", ""); resp.StatusCode != http.StatusOK {
+	if resp, body := pp.do(t, "POST", p.url+"/crash", ""); resp.StatusCode != http.StatusOK {
 		t.Fatalf("unexpected response %s %s", resp.Status, body)
 	}
 	awaitCount(t, &sent, sent.Load()+1000)
@@ -82,25 +82,25 @@ func testCrashFailsNoGET(t *testing.T, via requestPath) {
 // timeout.
 func TestSlowHealthCheckIsNotACrash(t *testing.T) {
 	t.Parallel()
-	onBothPaths(t, testSlowHealthCheckIsNotACrash)
+	forEachPlainPair(t, testSlowHealthCheckIsNotACrash)
 }
 
-func testSlowHealthCheckIsNotACrash(t *testing.T, via requestPath) {
+func testSlowHealthCheckIsNotACrash(t *testing.T, pp protocolPair) {
 	for limit, blamed := range map[time.Duration]int{0: 1, testTimeout: 0} {
-		p := via.startProxy(t, "n1", &turnCounter{}, Table{})
-		table := actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+		p := startProxy(t, "n1", &turnCounter{}, Table{})
+		table := actsTable(1, pp.startRow(t, 1, func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/health" {
 				awaitSweep(t, p.Proxy, 2*defaultHealthTimeout)
 				return
 			}
 			w.WriteHeader(http.StatusInternalServerError)
 		}))
-		passing := startBackend(t, 2, func(http.ResponseWriter, *http.Request) {})
+		passing := pp.startRow(t, 2, func(http.ResponseWriter, *http.Request) {})
 		passing.Fallback = true
 		table.Services[0].Rows = append(table.Services[0].Rows, passing)
 		table.Services[0].HealthTimeout = limit
 		p.SetTable(table)
-		if resp, _ := doRequest(t, "POST", p.url+"/api/v1/photos", "x"); resp.StatusCode != http.StatusInternalServerError {
+		if resp, _ := pp.do(t, "POST", p.url+"/api/v1/photos", "x"); resp.StatusCode != http.StatusInternalServerError {
 			t.Errorf("health timeout %v: status = %s, want 500", limit, resp.Status)
 		}
 		if n := p.suspected.count(); n != blamed {
@@ -112,13 +112,15 @@ func testSlowHealthCheckIsNotACrash(t *testing.T, via requestPath) {
 // TestNoCrashDetectionWithoutHealthCheck checks that a 500 is passed on without suspicion if the
 // row has no health check, or does not serve the default path.
 func TestNoCrashDetectionWithoutHealthCheck(t *testing.T) {
-	onBothPaths(t, testNoCrashDetectionWithoutHealthCheck)
+	forEachPlainPair(t, testNoCrashDetectionWithoutHealthCheck)
 }
 
-func testNoCrashDetectionWithoutHealthCheck(t *testing.T, via requestPath) {
-	noHealthCheck := startBackend(t, 1, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusInternalServerError) })
+func testNoCrashDetectionWithoutHealthCheck(t *testing.T, pp protocolPair) {
+	noHealthCheck := pp.startRow(t, 1, func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusInternalServerError)
+	})
 	noHealthCheck.NoHTTPCheck = true
-	noDefaultPath := startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+	noDefaultPath := pp.startRow(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == defaultHealthPath {
 			http.NotFound(w, r)
 			return
@@ -127,8 +129,8 @@ func testNoCrashDetectionWithoutHealthCheck(t *testing.T, via requestPath) {
 	})
 	noDefaultPath.HealthPath = defaultHealthPath
 	for _, row := range []Row{noHealthCheck, noDefaultPath} {
-		p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, row, startBackend(t, 2, nil)))
-		if resp, _ := doRequest(t, "GET", p.url+"/api/v1/photos", ""); resp.StatusCode != http.StatusInternalServerError ||
+		p := startProxy(t, "n1", &turnCounter{}, actsTable(1, row, pp.startRow(t, 2, nil)))
+		if resp, _ := pp.do(t, "GET", p.url+"/api/v1/photos", ""); resp.StatusCode != http.StatusInternalServerError ||
 			p.suspected.count() > 0 {
 			t.Errorf("%+v: %s, suspected %v", row, resp.Status, p.suspected.rows)
 		}
@@ -225,22 +227,22 @@ func nextReadError(ctx context.Context, c *websocket.Conn) error {
 }
 
 func TestSharedFailureEjectsAndRepeatsNothing(t *testing.T) {
-	onBothPaths(t, func(t *testing.T, via requestPath) {
+	forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
 		for _, rows := range []int{1, 3} {
 			var requests atomic.Int64
 			var list []Row
 			for i := range rows {
-				list = append(list, startBackend(t, i+1, func(w http.ResponseWriter, r *http.Request) {
+				list = append(list, pp.startRow(t, i+1, func(w http.ResponseWriter, r *http.Request) {
 					if r.URL.Path != "/health" {
 						requests.Add(1)
 					}
 					http.Error(w, "no database", http.StatusInternalServerError)
 				}))
 			}
-			p := via.startProxy(t, "n1", &turnCounter{}, actsTable(1, list...))
+			p := startProxy(t, "n1", &turnCounter{}, actsTable(1, list...))
 
 			for range 6 {
-				if _, body := doRequest(t, "GET", p.url+"/orders", ""); body != "no database\n" {
+				if _, body := pp.do(t, "GET", p.url+"/orders", ""); body != "no database\n" {
 					t.Errorf("%d rows: body = %q, want the application's", rows, body)
 				}
 			}

@@ -159,26 +159,24 @@ func TestEveryKindOfTCPRelayIsClosed(t *testing.T) {
 }
 
 func TestUpgradedConnectionToGoneContainerIsClosed(t *testing.T) {
-	onBothPaths(t, func(t *testing.T, via requestPath) {
-		p := via.startWithConfig(t, Config{}, untimedTable(switchingBackend(t)))
-		conn, err := net.Dial("tcp", strings.TrimPrefix(p.url, "http://"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer conn.Close()
+	p := startWithConfig(t, Config{}, untimedTable(switchingBackend(t)))
+	conn, err := net.Dial("tcp", strings.TrimPrefix(p.url, "http://"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
 
-		fmt.Fprint(conn, "GET / HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
-		r := bufio.NewReader(conn)
-		if resp, err := http.ReadResponse(r, nil); err != nil || resp.StatusCode != http.StatusSwitchingProtocols {
-			t.Fatalf("response = %v, %v, want 101", resp, err)
-		}
-		checkNow(p)
-		expectEcho(t, conn, r)
+	fmt.Fprint(conn, "GET / HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
+	r := bufio.NewReader(conn)
+	if resp, err := http.ReadResponse(r, nil); err != nil || resp.StatusCode != http.StatusSwitchingProtocols {
+		t.Fatalf("response = %v, %v, want 101", resp, err)
+	}
+	checkNow(p)
+	expectEcho(t, conn, r)
 
-		p.SetTable(untimedTable())
-		checkNow(p)
-		expectClosed(t, conn)
-	})
+	p.SetTable(untimedTable())
+	checkNow(p)
+	expectClosed(t, conn)
 }
 
 func TestPausedReaderGetsTheLastBytesOfAGoneContainer(t *testing.T) {

@@ -110,7 +110,6 @@ func (s *limitedSite) isNewestFirst() bool {
 
 func TestLimitedRequestsWaitInOrderBeyondHold(t *testing.T) {
 	forEachProtocolPair(t, func(t *testing.T, pp protocolPair) {
-		t.Parallel()
 		s := startLimitedSite(t, pp, Config{Hold: time.Millisecond})
 
 		s.pass(t, "GET", "/first")
@@ -135,7 +134,6 @@ func TestLimitedRequestsWaitInOrderBeyondHold(t *testing.T) {
 
 func TestFilesAndDownloadsDoNotCountForTheLimit(t *testing.T) {
 	forEachProtocolPair(t, func(t *testing.T, pp protocolPair) {
-		t.Parallel()
 		s := startLimitedSite(t, pp, Config{})
 
 		s.pass(t, "GET", "/download")
@@ -155,7 +153,6 @@ func TestFilesAndDownloadsDoNotCountForTheLimit(t *testing.T) {
 // Over HTTP/2, the uploads that wait share a connection with the upload that they wait for.
 func TestWaitingUploadsDoNotBlockTheirConnection(t *testing.T) {
 	forEachProtocolPair(t, func(t *testing.T, pp protocolPair) {
-		t.Parallel()
 		const uploads, size = 6, 2 * http2StreamWindow
 
 		release := make(chan struct{})
@@ -208,7 +205,6 @@ func TestChangedLimitAppliesToWaitingRequests(t *testing.T) {
 
 func TestLimitedRequestWaitsUntilTheTimeout(t *testing.T) {
 	forEachProtocolPair(t, func(t *testing.T, pp protocolPair) {
-		t.Parallel()
 		const timeout = 200 * time.Millisecond
 		s := startLimitedSite(t, pp, Config{Hold: time.Millisecond})
 		s.pass(t, "GET", "/first")
@@ -225,7 +221,6 @@ func TestLimitedRequestWaitsUntilTheTimeout(t *testing.T) {
 
 func TestClientThatGivesUpChangesTheOrder(t *testing.T) {
 	forEachProtocolPair(t, func(t *testing.T, pp protocolPair) {
-		t.Parallel()
 
 		t.Run("in the queue", func(t *testing.T) {
 			t.Parallel()

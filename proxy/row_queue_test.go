@@ -14,15 +14,15 @@ import (
 	"orch/scripts/testkit/testutil"
 )
 
-func TestQueuedRequestUsesNewRow(t *testing.T) { onBothPaths(t, testQueuedRequestUsesNewRow) }
+func TestQueuedRequestUsesNewRow(t *testing.T) { forEachPlainPair(t, testQueuedRequestUsesNewRow) }
 
-func testQueuedRequestUsesNewRow(t *testing.T, via requestPath) {
+func testQueuedRequestUsesNewRow(t *testing.T, pp protocolPair) {
 	entered, release := make(chan struct{}, 1), make(chan struct{})
-	busy := startBackend(t, 1, func(http.ResponseWriter, *http.Request) { entered <- struct{}{}; <-release })
-	p := via.startWithConfig(t, Config{MaxInFlight: 1, Hold: testTimeout}, untimedTable(busy))
+	busy := pp.startRow(t, 1, func(http.ResponseWriter, *http.Request) { entered <- struct{}{}; <-release })
+	p := startWithConfig(t, Config{MaxInFlight: 1, Hold: testTimeout}, untimedTable(busy))
 	codes := make(chan int, 2)
 	send := func() {
-		resp, err := testClient(t).Get(p.url + "/")
+		resp, err := pp.client(t).Get(p.url + "/")
 		if err != nil {
 			codes <- 0
 			return
@@ -30,12 +30,12 @@ func testQueuedRequestUsesNewRow(t *testing.T, via requestPath) {
 		resp.Body.Close()
 		codes <- resp.StatusCode
 	}
-	defer testClient(t).CloseIdleConnections()
+	defer pp.client(t).CloseIdleConnections()
 	go send()
 	await(t, entered, "the first request")
 	go send()
 	testutil.WaitFor(t, "the second waits", func() bool { return p.routing.Load().services["acts"].queue.waiting.Load() == 1 })
-	p.SetTable(untimedTable(busy, startBackend(t, 2, nil)))
+	p.SetTable(untimedTable(busy, pp.startRow(t, 2, nil)))
 	if code := await(t, codes, "the new row's response"); code != 200 {
 		t.Errorf("new row: status = %d, want 200", code)
 	}

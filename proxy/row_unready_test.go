@@ -81,22 +81,20 @@ func TestConnectionsToUnreadyContainerAreClosed(t *testing.T) {
 }
 
 func TestUpgradedConnectionToUnreadyContainerIsClosed(t *testing.T) {
-	onBothPaths(t, func(t *testing.T, via requestPath) {
-		p := via.startWithConfig(t, Config{}, withReadiness(untimedTable(switchingBackend(t)), 0))
-		conn, err := net.Dial("tcp", strings.TrimPrefix(p.url, "http://"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer conn.Close()
-		fmt.Fprint(conn, "GET / HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
-		r := bufio.NewReader(conn)
-		if resp, err := http.ReadResponse(r, nil); err != nil || resp.StatusCode != http.StatusSwitchingProtocols {
-			t.Fatalf("response = %v, %v, want 101", resp, err)
-		}
-		expectEcho(t, conn, r)
-		p.SetTable(withReadiness(untimedTable(), 0))
-		expectClosed(t, conn)
-	})
+	p := startWithConfig(t, Config{}, withReadiness(untimedTable(switchingBackend(t)), 0))
+	conn, err := net.Dial("tcp", strings.TrimPrefix(p.url, "http://"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	fmt.Fprint(conn, "GET / HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
+	r := bufio.NewReader(conn)
+	if resp, err := http.ReadResponse(r, nil); err != nil || resp.StatusCode != http.StatusSwitchingProtocols {
+		t.Fatalf("response = %v, %v, want 101", resp, err)
+	}
+	expectEcho(t, conn, r)
+	p.SetTable(withReadiness(untimedTable(), 0))
+	expectClosed(t, conn)
 }
 
 func TestHTTP2StreamToUnreadyContainerIsClosed(t *testing.T) {

@@ -81,17 +81,15 @@ func TestPlannedHoldFollowsTheTable(t *testing.T) {
 
 // The container has one slot, so the last request waits far longer than Hold for the others.
 func TestWaitingRequestsAreServedWithTheirBodies(t *testing.T) {
-	onBothPaths(t, func(t *testing.T, via requestPath) {
+	forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
 		const waiters = 8
-		p := via.startWithConfig(t, Config{Hold: time.Millisecond, MaxInFlight: 1, MaxQueue: waiters}, withExpected(untimedTable()))
-		h2 := &http.Transport{Protocols: new(http.Protocols)}
-		h2.Protocols.SetUnencryptedHTTP2(true)
-		defer h2.CloseIdleConnections()
+		table := withExpected(untimedTable())
+		p := startWithConfig(t, Config{Hold: time.Millisecond, MaxInFlight: 1, MaxQueue: waiters}, table)
 		results := make(chan error, waiters)
 		for i := range waiters {
-			client, body := []*http.Client{testClient(t), {Transport: h2}}[i%2], strings.Repeat(fmt.Sprint(i), 1+i/2*40_000)
+			body := strings.Repeat(fmt.Sprint(i), 1+i/2*40_000)
 			go func() {
-				resp, err := client.Post(p.url, "text/plain", strings.NewReader(body))
+				resp, err := pp.client(t).Post(p.url, "text/plain", strings.NewReader(body))
 				if err == nil {
 					defer resp.Body.Close()
 					if got, _ := io.ReadAll(resp.Body); string(got) != body {
@@ -102,13 +100,14 @@ func TestWaitingRequestsAreServedWithTheirBodies(t *testing.T) {
 			}()
 		}
 		awaitPlannedWaiters(t, p, "acts", waiters)
-		if resp, body := doRequest(t, "GET", p.url, ""); resp.StatusCode != 503 || resp.Header.Get("Retry-After") == "" || !strings.Contains(body, "queue is full") {
+		resp, body := pp.do(t, "GET", p.url, "")
+		if resp.StatusCode != 503 || resp.Header.Get("Retry-After") == "" || !strings.Contains(body, "queue is full") {
 			t.Errorf("beyond the queue: %s %s, want 503 with Retry-After", resp.Status, body)
 		}
 		if loads := p.InFlight(); len(loads) > 0 {
 			t.Errorf("in flight = %+v, want nothing for a drain to wait for", loads)
 		}
-		p.SetTable(untimedTable(startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+		p.SetTable(untimedTable(pp.startRow(t, 1, func(w http.ResponseWriter, r *http.Request) {
 			body, _ := io.ReadAll(r.Body)
 			time.Sleep(5 * time.Millisecond)
 			w.Write(body)
@@ -191,14 +190,14 @@ func TestHandshakeWithAnHTTPServiceSucceedsOnlyIfItIsExpected(t *testing.T) {
 // A container without a health check is in rotation before it listens, and any container's listen
 // backlog can overflow.
 func TestNewContainerIsDialedAgain(t *testing.T) {
-	onBothPaths(t, func(t *testing.T, via requestPath) {
+	forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
 		for _, c := range []struct {
 			failure   error
 			unchecked bool
 			want      int
 		}{{syscall.ECONNREFUSED, true, 200}, {os.ErrDeadlineExceeded, false, 200}, {syscall.ECONNREFUSED, false, 502}} {
 			var dials atomic.Int32
-			p := via.startWithConfig(t, Config{Hold: time.Millisecond, Dial: func(ctx context.Context, d net.Dialer, network, addr string) (net.Conn, error) {
+			p := startWithConfig(t, Config{Hold: time.Millisecond, Dial: func(ctx context.Context, d net.Dialer, network, addr string) (net.Conn, error) {
 				if dials.Add(1) <= 2 {
 					return nil, &net.OpError{Op: "dial", Err: c.failure}
 				}
@@ -206,11 +205,11 @@ func TestNewContainerIsDialedAgain(t *testing.T) {
 			}}, withExpected(untimedTable()))
 			codes := make(chan int, 1)
 			go func() {
-				resp, _ := doRequest(t, "POST", p.url, "note")
+				resp, _ := pp.do(t, "POST", p.url, "note")
 				codes <- resp.StatusCode
 			}()
 			awaitPlannedWaiters(t, p, "acts", 1)
-			table := untimedTable(startBackend(t, 1, nil))
+			table := untimedTable(pp.startRow(t, 1, nil))
 			table.Services[0].Unchecked = c.unchecked
 			p.SetTable(table)
 			if code := await(t, codes, "the response"); code != c.want || (p.suspected.count() == 0) != (c.want == 200) {

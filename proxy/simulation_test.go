@@ -140,7 +140,7 @@ func (s *simulation) configure(name string, change func(*Service)) {
 	if s.findService(name) == nil {
 		s.services = append(s.services, Service{
 			Name: name, Routes: []string{name + "/"}, Mode: string(turns.Leased),
-			Timeout: time.Hour, HealthTimeout: 750 * time.Millisecond,
+			Timeout: time.Hour, HealthTimeout: 750 * time.Millisecond, Buffer: true, KeepAliveIfBusy: true,
 		})
 	}
 	change(s.findService(name))

@@ -11,26 +11,25 @@ import (
 )
 
 func TestBuildResponsesCountEveryAttempt(t *testing.T) {
-	onBothPaths(t, func(t *testing.T, via requestPath) {
+	forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
 		var rows []Row
 		for i, status := range []int{http.StatusNotFound, http.StatusInternalServerError, 0} {
-			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			row := pp.startRow(t, i+1, func(w http.ResponseWriter, r *http.Request) {
 				if status == 0 {
-					panic(http.ErrAbortHandler)
-				}
-				if r.URL.Path == "/work" {
+					dropConnection(r)
+				} else if r.URL.Path == "/work" {
 					w.WriteHeader(status)
 				}
-			}))
-			t.Cleanup(server.Close)
-			rows = append(rows, Row{Number: i + 1, Generation: 1, Build: uint64(i + 1), Node: "n1", Addr: server.Listener.Addr().String(), Direct: true})
+			})
+			row.Build = uint64(i + 1)
+			rows = append(rows, row)
 		}
 		table := actsTable(1, rows...)
 		table.Services[0].CountBuilds = true
-		p := via.startProxy(t, "n1", &turnCounter{}, table)
+		p := startProxy(t, "n1", &turnCounter{}, table)
 		seen, builds := map[int]uint64{}, map[uint64]BuildResponses{}
 		for len(builds) < 3 && seen[404]+seen[500] < 1000 {
-			resp, _ := doRequest(t, "GET", p.url+"/work", "")
+			resp, _ := pp.do(t, "GET", p.url+"/work", "")
 			if seen[resp.StatusCode]++; resp.StatusCode != 404 && resp.StatusCode != 500 {
 				t.Fatalf("status = %d, want a retry", resp.StatusCode)
 			}
@@ -48,7 +47,7 @@ func TestBuildResponsesCountEveryAttempt(t *testing.T) {
 			t.Errorf("status 500: %+v; broken connections: %+v; want only the latter unavailable", failed, broken)
 		}
 		p.SetTable(actsTable(2, rows...))
-		doRequest(t, "GET", p.url+"/work", "")
+		pp.do(t, "GET", p.url+"/work", "")
 		if left := p.BuildResponses(); len(left) > 0 {
 			t.Errorf("without CountBuilds: %+v, want nothing", left)
 		}
@@ -120,15 +119,14 @@ func TestWhatCountsForTheFirstResponse(t *testing.T) {
 
 func TestUploadAwaitsItsResponseFromItsLastByte(t *testing.T) {
 	forEachProtocolPair(t, func(t *testing.T, pp protocolPair) {
-		t.Parallel()
 		respond := make(chan struct{})
-		table := untimedTable(pp.startRow(t, 1, func(_ http.ResponseWriter, r *http.Request) {
+		table := withoutBuffer(untimedTable(pp.startRow(t, 1, func(_ http.ResponseWriter, r *http.Request) {
 			io.Copy(io.Discard, r.Body)
 			select {
 			case <-respond:
 			case <-r.Context().Done():
 			}
-		}))
+		})))
 		table.Services[0].CountBuilds = true
 		table.Services[0].WatchFirstResponse = true
 		c := pp.start(t, Config{lateAfter: time.Millisecond}, table)

@@ -50,7 +50,7 @@ func TestOriginIsThatOfASuccessfulPage(t *testing.T) {
 }
 
 func TestOriginHasTheSchemeThatTheContainerSaw(t *testing.T) {
-	forEachForwardingPath(t, func(t *testing.T, pp protocolPair) {
+	forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
 		table := untimedTable(pp.startRow(t, 1, echoForwarding))
 		for name, c := range map[string]*optionClient{
 			"a visitor":       pp.start(t, Config{}, table),

@@ -17,29 +17,21 @@ import (
 // outcomeTest is a client of a proxy with one row, whose build is 7.
 type outcomeTest struct {
 	*optionClient
-	recorded chan RecordedRequest
+	recorded <-chan RecordedRequest
 }
 
-// forEachOutcomePath covers the native path, HTTP/2 clients of it, and the net/http path.
-func forEachOutcomePath(t *testing.T, f http.HandlerFunc, edit func(*Service), test func(*testing.T, outcomeTest)) {
-	for name, pp := range map[string]protocolPair{
-		"native": {}, "http2 client": {clientHTTP2: true},
-		"http2 container": {clientHTTP2: true, rowHTTP2: true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			row := pp.startRow(t, 1, f)
-			row.Build = 7
-			table, recorded := untimedTable(row), make(chan RecordedRequest, 10)
-			edit(&table.Services[0])
-			record := func(r RecordedRequest) {
-				r.Method, r.Host, r.Target = strings.Clone(r.Method), strings.Clone(r.Host), strings.Clone(r.Target)
-				recorded <- r
-			}
-			cfg := Config{HalfCloseTimeout: time.Millisecond, RecordRequest: record}
-			cfg.abandonAfter = testAbandonAfter
-			test(t, outcomeTest{pp.start(t, cfg, table), recorded})
-		})
+// startOutcomeTest starts a proxy whose row is served by f. edit may be nil.
+func (pp protocolPair) startOutcomeTest(t *testing.T, f http.HandlerFunc, edit func(*Service)) outcomeTest {
+	row := pp.startRow(t, 1, f)
+	row.Build = 7
+	table := untimedTable(row)
+	if edit != nil {
+		edit(&table.Services[0])
 	}
+
+	cfg := Config{HalfCloseTimeout: time.Millisecond, abandonAfter: testAbandonAfter}
+	recorded := recordsOf(&cfg)
+	return outcomeTest{pp.start(t, cfg, table), recorded}
 }
 
 // counts waits for the only request to be counted, which may be after the client has its response.
@@ -67,9 +59,10 @@ func (o outcomeTest) wantRecord(t *testing.T, method, target string, status int,
 	want := RecordedRequest{
 		Service: "acts", Number: 1, Build: 7, Method: method, Host: strings.TrimPrefix(o.url, "http://"),
 		Target: target, Status: status, Failed: failed, Latency: got.Latency, Slow: got.Slow, Reason: got.Reason,
+		ID: got.ID, Client: netip.MustParseAddr("127.0.0.1"),
 	}
-	if got != want || got.Latency <= 0 {
-		t.Errorf("record = %+v, want %+v with a latency", got, want)
+	if got != want || got.Latency <= 0 || len(got.ID) != requestIDLen {
+		t.Errorf("record = %+v, want %+v with a latency and an ID", got, want)
 	}
 	return got
 }
@@ -92,7 +85,8 @@ func TestServerErrorIsAFailure(t *testing.T) {
 		w.WriteHeader(http.StatusInternalServerError)
 	}
 	for _, size := range []int{0, 200 << 10} { // a large body passes through the buffer that had the header
-		forEachOutcomePath(t, fail, func(*Service) {}, func(t *testing.T, o outcomeTest) {
+		forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
+			o := pp.startOutcomeTest(t, fail, nil)
 			readText(t, o.send(t, "POST", "/pay?id=1", strings.NewReader(strings.Repeat("x", size))).Body)
 			o.wantCounts(t, 1, 0)
 			o.wantRecord(t, "POST", "/pay?id=1", http.StatusInternalServerError, true)
@@ -107,7 +101,8 @@ func TestTimeoutIsAFailure(t *testing.T) {
 		}
 	}
 	shortTimeout := func(s *Service) { s.Timeout = 50 * time.Millisecond }
-	forEachOutcomePath(t, hang, shortTimeout, func(t *testing.T, o outcomeTest) {
+	forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
+		o := pp.startOutcomeTest(t, hang, shortTimeout)
 		o.get(t, "/hang")
 		o.wantCounts(t, 1, 0)
 		o.wantRecord(t, "GET", "/hang", http.StatusGatewayTimeout, true)
@@ -115,14 +110,15 @@ func TestTimeoutIsAFailure(t *testing.T) {
 }
 
 func TestClientAbortIsNoFailure(t *testing.T) {
-	aborts := make(chan context.CancelFunc, 1)
-	abort := func(_ http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/hang" {
-			(<-aborts)()
-			<-r.Context().Done()
+	forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
+		aborts := make(chan context.CancelFunc, 1)
+		abort := func(_ http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/hang" {
+				(<-aborts)()
+				<-r.Context().Done()
+			}
 		}
-	}
-	forEachOutcomePath(t, abort, func(*Service) {}, func(t *testing.T, o outcomeTest) {
+		o := pp.startOutcomeTest(t, abort, nil)
 		ctx, cancel := context.WithCancel(t.Context())
 		aborts <- cancel
 		req, _ := http.NewRequestWithContext(ctx, "GET", o.url+"/hang", nil)
@@ -143,7 +139,8 @@ func TestRefusalIsNoFailure(t *testing.T) {
 		"GET":   {[]netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}, http.StatusForbidden},
 	} {
 		respond := func(http.ResponseWriter, *http.Request) {}
-		forEachOutcomePath(t, respond, func(s *Service) { s.Allow = c.allow }, func(t *testing.T, o outcomeTest) {
+		forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
+			o := pp.startOutcomeTest(t, respond, func(s *Service) { s.Allow = c.allow })
 			resp := o.send(t, method, "/", nil, "Max-Forwards", "0") // otherwise TRACE is forwarded
 			if readText(t, resp.Body); resp.StatusCode != c.status {
 				t.Errorf("%s: status = %d, want %d", method, resp.StatusCode, c.status)
@@ -154,19 +151,20 @@ func TestRefusalIsNoFailure(t *testing.T) {
 }
 
 func TestSlowStreamIsTimedToItsHeader(t *testing.T) {
-	finish := make(chan struct{}, 1)
-	stream := func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/events" {
-			io.WriteString(w, "first")
-			http.NewResponseController(w).Flush()
-			select {
-			case <-finish:
-			case <-r.Context().Done():
+	forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
+		finish := make(chan struct{}, 1)
+		stream := func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/events" {
+				io.WriteString(w, "first")
+				http.NewResponseController(w).Flush()
+				select {
+				case <-finish:
+				case <-r.Context().Done():
+				}
 			}
 		}
-	}
-	alwaysSlow := func(s *Service) { s.SlowAfter = time.Nanosecond }
-	forEachOutcomePath(t, stream, alwaysSlow, func(t *testing.T, o outcomeTest) {
+		alwaysSlow := func(s *Service) { s.SlowAfter = time.Nanosecond }
+		o := pp.startOutcomeTest(t, stream, alwaysSlow)
 		start := time.Now()
 		resp := o.send(t, "GET", "/events", nil)
 		untilHeader := time.Since(start)
@@ -221,17 +219,18 @@ func TestWhichAbortedRequestsAreAbandoned(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			aborts := make(chan context.CancelFunc, 1)
-			hang := func(_ http.ResponseWriter, r *http.Request) {
-				if r.URL.Path != "/hang" {
-					return
+			forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
+				aborts := make(chan context.CancelFunc, 1)
+				hang := func(_ http.ResponseWriter, r *http.Request) {
+					if r.URL.Path != "/hang" {
+						return
+					}
+					io.CopyN(io.Discard, r.Body, r.ContentLength)
+					time.AfterFunc(15*testAbandonAfter, <-aborts)
+					io.Copy(io.Discard, r.Body)
+					<-r.Context().Done()
 				}
-				io.CopyN(io.Discard, r.Body, r.ContentLength)
-				time.AfterFunc(15*testAbandonAfter, <-aborts)
-				io.Copy(io.Discard, r.Body)
-				<-r.Context().Done()
-			}
-			forEachOutcomePath(t, hang, makeAllSlow, func(t *testing.T, o outcomeTest) {
+				o := pp.startOutcomeTest(t, hang, makeAllSlow)
 				ctx, cancel := context.WithCancel(t.Context())
 				aborts <- cancel
 				req, _ := http.NewRequestWithContext(ctx, "POST", o.url+"/hang", c.body(ctx))
@@ -326,7 +325,8 @@ func TestOpenStreamIsASuccess(t *testing.T) {
 		http.NewResponseController(w).Flush()
 		<-r.Context().Done()
 	}
-	forEachOutcomePath(t, stream, func(*Service) {}, func(t *testing.T, o outcomeTest) {
+	forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
+		o := pp.startOutcomeTest(t, stream, nil)
 		resp := o.send(t, "GET", "/download", nil)
 		if _, ok := o.proxy.SinceLastSuccess()["acts"]; !ok {
 			t.Error("the service has no success while its stream is open")
@@ -363,14 +363,18 @@ func TestLatencyLeavesOutTheWaitForTheClient(t *testing.T) {
 	for name, length := range map[string]int64{"chunked": -1, "copied": 2, "spliced": 2 * spliceThreshold} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			arrived := make(chan struct{}, 1)
-			read := func(_ http.ResponseWriter, r *http.Request) {
-				if r.URL.Path == "/upload" {
-					arrived <- struct{}{}
-					io.Copy(io.Discard, r.Body)
+			forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
+				arrived := make(chan struct{}, 1)
+				read := func(_ http.ResponseWriter, r *http.Request) {
+					if r.URL.Path == "/upload" {
+						arrived <- struct{}{}
+						io.Copy(io.Discard, r.Body)
+					}
 				}
-			}
-			forEachOutcomePath(t, read, makeAllSlow, func(t *testing.T, o outcomeTest) {
+				o := pp.startOutcomeTest(t, read, func(s *Service) {
+					makeAllSlow(s)
+					s.Buffer = false // the pause begins when the row has the request
+				})
 				body, w := io.Pipe()
 				go func() {
 					defer w.Close()
@@ -408,18 +412,14 @@ func TestRowThatDropsAStalledUploadHasNotFailed(t *testing.T) {
 		}
 		panic(http.ErrAbortHandler)
 	}
-	for name, pp := range map[string]protocolPair{
-		"http1": {}, "http2 client": {clientHTTP2: true}, "http2 container": {clientHTTP2: true, rowHTTP2: true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			o := outcomeTest{optionClient: pp.start(t, Config{}, untimedTable(pp.startRow(t, 1, drop)))}
-			resp := o.send(t, "POST", "/upload", unfinishedBody(t.Context()))
-			if resp.StatusCode != http.StatusBadGateway {
-				t.Errorf("status = %d, want 502", resp.StatusCode)
-			}
-			o.wantCounts(t, 0, 0)
-		})
-	}
+	forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
+		o := outcomeTest{optionClient: pp.start(t, Config{}, withoutBuffer(untimedTable(pp.startRow(t, 1, drop))))}
+		resp := o.send(t, "POST", "/upload", unfinishedBody(t.Context()))
+		if resp.StatusCode != http.StatusBadGateway {
+			t.Errorf("status = %d, want 502", resp.StatusCode)
+		}
+		o.wantCounts(t, 0, 0)
+	})
 }
 
 func TestEvery5xxIsAnErrorButOnlyFourRaiseAlerts(t *testing.T) {
@@ -430,7 +430,8 @@ func TestEvery5xxIsAnErrorButOnlyFourRaiseAlerts(t *testing.T) {
 				w.WriteHeader(status)
 			}
 		}
-		forEachOutcomePath(t, respond, func(*Service) {}, func(t *testing.T, o outcomeTest) {
+		forEachPlainPair(t, func(t *testing.T, pp protocolPair) {
+			o := pp.startOutcomeTest(t, respond, nil)
 			readText(t, o.send(t, "PROPFIND", "/dav", nil).Body)
 			if got := o.counts(t); got.Errors != 1 || got.ExcusedErrors != excused || (got.FailedMillis == 0) != (excused == 1) {
 				t.Fatalf("status %d: responses = %+v, want one error, %d excused, and the time of the rest", status, got, excused)

@@ -20,10 +20,8 @@ import (
 
 const okResponse = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 
-// TestExpectContinue checks that the client gets 100 Continue only when the row sends it.
-func TestExpectContinue(t *testing.T) { onBothPaths(t, testExpectContinue) }
-
-func testExpectContinue(t *testing.T, via requestPath) {
+// TestExpectContinue checks that, without Buffer, the client gets 100 Continue only when the row sends it.
+func TestExpectContinue(t *testing.T) {
 	const post = "POST / HTTP/1.1\r\nHost: h\r\nExpect: 100-continue\r\nContent-Length: 5\r\n\r\n"
 	for name, c := range map[string]struct {
 		row    func(*scriptedConn)
@@ -61,7 +59,7 @@ func testExpectContinue(t *testing.T, via requestPath) {
 					t.Errorf("unexpected response header %q", header)
 				}
 				w.expect("no")
-				w.expectClose(via)
+				w.expectEOF()
 			},
 		},
 		"the row responds without reading the body": {
@@ -76,7 +74,7 @@ func testExpectContinue(t *testing.T, via requestPath) {
 					t.Errorf("unexpected response header %q", header)
 				}
 				w.expect("ok")
-				w.expectClose(via)
+				w.expectEOF()
 			},
 		},
 		"the row never sends 100": {
@@ -88,9 +86,6 @@ func testExpectContinue(t *testing.T, via requestPath) {
 			func(w *scriptedConn) {
 				w.send("hello") // as a client does after its own timeout
 				header := w.readHeader()
-				if via.netHTTP && strings.HasPrefix(header, "HTTP/1.1 100 ") { // net/http's own timeout expired first
-					header = w.readHeader()
-				}
 				if !strings.HasPrefix(header, "HTTP/1.1 200 ") {
 					t.Errorf("unexpected response header %q", header)
 				}
@@ -99,33 +94,22 @@ func testExpectContinue(t *testing.T, via requestPath) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := dialProxy(t, via.startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, c.row))))
+			w := dialProxy(t, startWithConfig(t, Config{}, withoutBuffer(untimedTable(scriptedRow(t, 1, c.row)))))
 			w.send(post)
 			c.client(w)
 		})
 	}
 }
 
-// expectClose checks that the proxy closes a connection with an unread body. net/http only does so
-// once the body has arrived or the client has disconnected.
-func (c *scriptedConn) expectClose(via requestPath) {
-	c.t.Helper()
-	if !via.netHTTP {
-		c.expectEOF()
-	}
-}
-
-// TestEarlyHints checks that a 103 is forwarded before the final response. The native path omits it
+// TestEarlyHints checks that a 103 is forwarded before the final response. It is omitted
 // for HTTP/1.0, which does not support it.
-func TestEarlyHints(t *testing.T) { onBothPaths(t, testEarlyHints) }
-
-func testEarlyHints(t *testing.T, via requestPath) {
+func TestEarlyHints(t *testing.T) {
 	for _, version := range []string{"1.1", "1.0"} {
 		seen := make(chan struct{})
-		p := via.startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
+		p := startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
 			w.readHeader()
 			w.send("HTTP/1.1 103 Early Hints\r\nLink: </a.css>\r\n\r\n")
-			if version == "1.1" || via.netHTTP {
+			if version == "1.1" {
 				await(t, seen, "the hint")
 			}
 			w.send(okResponse)
@@ -133,7 +117,7 @@ func testEarlyHints(t *testing.T, via requestPath) {
 		w := dialProxy(t, p)
 		w.send("GET / HTTP/" + version + "\r\nHost: h\r\nConnection: close\r\n\r\n")
 		header := w.readHeader()
-		if version == "1.1" || via.netHTTP {
+		if version == "1.1" {
 			if !strings.HasPrefix(header, "HTTP/"+version+" 103 ") || !strings.Contains(header, "\r\nLink: </a.css>\r\n") {
 				t.Errorf("unexpected first response %q", header)
 			}
@@ -148,12 +132,10 @@ func testEarlyHints(t *testing.T, via requestPath) {
 }
 
 // TestEventsAreNotBuffered checks that each event reaches the client before the row sends the next.
-func TestEventsAreNotBuffered(t *testing.T) { onBothPaths(t, testEventsAreNotBuffered) }
-
-func testEventsAreNotBuffered(t *testing.T, via requestPath) {
+func TestEventsAreNotBuffered(t *testing.T) {
 	for _, framing := range []string{"Transfer-Encoding: chunked\r\n", ""} {
 		seen := make(chan int)
-		p := via.startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
+		p := startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
 			w.readHeader()
 			w.send("HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n" + framing + "\r\n")
 			for i := range 5 {
@@ -188,11 +170,9 @@ func testEventsAreNotBuffered(t *testing.T, via requestPath) {
 }
 
 // TestUploadIsNotBuffered checks that each chunk reaches the row before the client sends the next.
-func TestUploadIsNotBuffered(t *testing.T) { onBothPaths(t, testUploadIsNotBuffered) }
-
-func testUploadIsNotBuffered(t *testing.T, via requestPath) {
+func TestUploadIsNotBuffered(t *testing.T) {
 	arrived := make(chan int)
-	p := via.startWithConfig(t, Config{}, untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
+	p := startWithConfig(t, Config{}, withoutBuffer(untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
 		w.readHeader()
 		for i := range 5 {
 			w.expect(fmt.Sprintf("6\r\nhello%d\r\n", i))
@@ -200,7 +180,7 @@ func testUploadIsNotBuffered(t *testing.T, via requestPath) {
 		}
 		w.expect("0\r\n\r\n")
 		w.send(okResponse)
-	})))
+	}))))
 	w := dialProxy(t, p)
 	w.send("POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n")
 	for i := range 5 {
@@ -218,37 +198,34 @@ func testUploadIsNotBuffered(t *testing.T, via requestPath) {
 
 // TestLongPoll checks that only the service's timeout limits the wait for a response, not the
 // header, body or idle timeouts.
-func TestLongPoll(t *testing.T) { onBothPaths(t, testLongPoll) }
+func TestLongPoll(t *testing.T) { forEachPlainPair(t, testLongPoll) }
 
-func testLongPoll(t *testing.T, via requestPath) {
+func testLongPoll(t *testing.T, pp protocolPair) {
 	const short = 200 * time.Millisecond
 	limits := Config{HeaderTimeout: short, IdleTimeout: short, BodyTimeout: short, Hold: short,
 		DialTimeout: testTimeout}
-	for _, request := range []string{
-		"GET / HTTP/1.1\r\nHost: h\r\n\r\n",
-		"POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nhi\r\n0\r\n\r\n",
+	for method, body := range map[string]func() io.Reader{
+		"GET":  func() io.Reader { return nil },
+		"POST": func() io.Reader { return unknownLength([]byte("hi")) },
 	} {
-		p := via.startWithConfig(t, limits, Table{})
-		p.SetTable(untimedTable(scriptedRow(t, 1, func(w *scriptedConn) {
-			w.readHeader()
-			if strings.HasPrefix(request, "POST") {
-				w.expect("2\r\nhi\r\n0\r\n\r\n")
-			}
-			awaitSweep(t, p.Proxy, 5*short)
-			w.send(okResponse)
+		c := pp.start(t, limits, Table{})
+		c.proxy.SetTable(untimedTable(pp.startRow(t, 1, func(w http.ResponseWriter, r *http.Request) {
+			io.Copy(io.Discard, r.Body)
+			awaitSweep(t, c.proxy.Proxy, 5*short)
+			io.WriteString(w, "ok")
 		})))
-		w := dialProxy(t, p)
-		w.send(request)
-		if header := w.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 200 ") {
-			t.Errorf("%.4s without a timeout: header = %q, want 200", request, header)
+		resp := c.send(t, method, "/", body())
+		if got := readText(t, resp.Body); resp.StatusCode != 200 || got != "ok" {
+			t.Errorf("%s without a timeout: response = %s %q, want 200", method, resp.Status, got)
 		}
-		w.expect("ok")
-		table := untimedTable(scriptedRow(t, 1, func(w *scriptedConn) { io.Copy(io.Discard, w.in) }))
+
+		table := untimedTable(pp.startRow(t, 1, func(_ http.ResponseWriter, r *http.Request) {
+			io.Copy(io.Discard, r.Body)
+			<-r.Context().Done()
+		}))
 		table.Services[0].Timeout = short
-		w = dialProxy(t, via.startWithConfig(t, limits, table))
-		w.send(request)
-		if header := w.readHeader(); !strings.HasPrefix(header, "HTTP/1.1 504 ") {
-			t.Errorf("%.4s with a timeout: header = %q, want 504", request, header)
+		if resp := pp.start(t, limits, table).send(t, method, "/", body()); resp.StatusCode != 504 {
+			t.Errorf("%s with a timeout: status = %s, want 504", method, resp.Status)
 		}
 	}
 }
@@ -308,38 +285,36 @@ func switchingBackend(t *testing.T) Row {
 }
 
 func TestUpgradeToOtherProtocols(t *testing.T) {
-	onBothPaths(t, func(t *testing.T, via requestPath) {
-		p := via.startWithConfig(t, Config{}, untimedTable(switchingBackend(t)))
-		for _, c := range []struct{ request, protocol, status string }{
-			{"POST /ts2021", "tailscale-control-protocol", "101"},
-			{"GET /derp", "DERP", "101"},
-			{"GET /", "irc/6.9", "101"},
-			{"GET /?h2c", "DERP", "502"},
-			{"POST /api/v1/_crash", "DERP", "403"},
-			{"DELETE /", "DERP", "200"},
-			{"GET /", "h2c", "200"},
-			{"POST /", "H2C-14", "200"},
-			{"GET /", "HTTP/2.0", "200"},
-			{"GET /", "TLS/1.2", "200"},
-			{"GET /", "SPDY/3.1", "200"},
-			{"GET /", "DERP, h2c", "200"},
-			{"GET /", "DERP/1,h2c", "200"},
-			{"GET /", "DERP h2c", "200"},
-		} {
-			conn := dialProxy(t, p)
-			conn.send(c.request + " HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\nConnection: upgrade\r\nUpgrade: " + c.protocol + "\r\n\r\n")
-			header := conn.readHeader()
-			if !strings.HasPrefix(header, "HTTP/1.1 "+c.status) {
-				t.Errorf("%s with Upgrade: %s: response = %q, want status %s", c.request, c.protocol, header, c.status)
-			} else if c.status == "101" {
-				conn.send("ping")
-				if !strings.Contains(header, "Upgrade: "+c.protocol+"\r\n") || !conn.expect("ping") {
-					t.Errorf("%s: no tunnel after %q", c.protocol, header)
-				}
+	p := startWithConfig(t, Config{}, untimedTable(switchingBackend(t)))
+	for _, c := range []struct{ request, protocol, status string }{
+		{"POST /ts2021", "tailscale-control-protocol", "101"},
+		{"GET /derp", "DERP", "101"},
+		{"GET /", "irc/6.9", "101"},
+		{"GET /?h2c", "DERP", "502"},
+		{"POST /api/v1/_crash", "DERP", "403"},
+		{"DELETE /", "DERP", "200"},
+		{"GET /", "h2c", "200"},
+		{"POST /", "H2C-14", "200"},
+		{"GET /", "HTTP/2.0", "200"},
+		{"GET /", "TLS/1.2", "200"},
+		{"GET /", "SPDY/3.1", "200"},
+		{"GET /", "DERP, h2c", "200"},
+		{"GET /", "DERP/1,h2c", "200"},
+		{"GET /", "DERP h2c", "200"},
+	} {
+		conn := dialProxy(t, p)
+		conn.send(c.request + " HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\nConnection: upgrade\r\nUpgrade: " + c.protocol + "\r\n\r\n")
+		header := conn.readHeader()
+		if !strings.HasPrefix(header, "HTTP/1.1 "+c.status) {
+			t.Errorf("%s with Upgrade: %s: response = %q, want status %s", c.request, c.protocol, header, c.status)
+		} else if c.status == "101" {
+			conn.send("ping")
+			if !strings.Contains(header, "Upgrade: "+c.protocol+"\r\n") || !conn.expect("ping") {
+				t.Errorf("%s: no tunnel after %q", c.protocol, header)
 			}
-			conn.Close()
 		}
-	})
+		conn.Close()
+	}
 }
 
 func FuzzUpgradeAllowed(f *testing.F) {
@@ -388,9 +363,9 @@ func webSocketEchoRow(t *testing.T, closed chan<- error) Row {
 // TestWebSocketSession uses a real client and server. It covers text, binary, ping, and a close
 // from either side with its code and reason.
 func TestWebSocketSession(t *testing.T) {
-	onBothPaths(t, func(t *testing.T, via requestPath) {
+	t.Run("plain", func(t *testing.T) {
 		closed := make(chan error, 1)
-		p := via.startWithConfig(t, Config{}, untimedTable(webSocketEchoRow(t, closed)))
+		p := startWithConfig(t, Config{}, untimedTable(webSocketEchoRow(t, closed)))
 		runWebSocketSession(t, strings.Replace(p.url, "http", "ws", 1), closed)
 	})
 	t.Run("tls", func(t *testing.T) {
@@ -454,12 +429,10 @@ func runWebSocketSession(t *testing.T, url string, closed <-chan error) {
 
 // TestWebSocketHoldsItsRow checks that a draining row stays claimed while a WebSocket is open, and
 // gets no other requests.
-func TestWebSocketHoldsItsRow(t *testing.T) { onBothPaths(t, testWebSocketHoldsItsRow) }
-
-func testWebSocketHoldsItsRow(t *testing.T, via requestPath) {
+func TestWebSocketHoldsItsRow(t *testing.T) {
 	closed := make(chan error, 1)
 	row := webSocketEchoRow(t, closed)
-	p := via.startWithConfig(t, Config{}, untimedTable(row))
+	p := startWithConfig(t, Config{}, untimedTable(row))
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	c, _, err := websocket.Dial(ctx, strings.Replace(p.url, "http", "ws", 1)+"/ws", nil)

@@ -3,10 +3,7 @@ package proxy
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
-	"net"
-	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -23,6 +20,7 @@ import (
 // which the row drains, and has no requests in flight on it.
 type fakeLeader struct {
 	t     *testing.T
+	pair  protocolPair
 	p     *testProxy
 	index uint64
 	rows  []Row
@@ -35,14 +33,10 @@ type fakeLeader struct {
 
 func (f *fakeLeader) launch(number int, generation uint64) Row {
 	f.t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, number) })}
-	go s.Serve(l)
-	f.stops[l.Addr().String()] = func() { s.Close() }
-	return Row{Number: number, Generation: generation, Addr: l.Addr().String(), Direct: true}
+	row, stop := f.pair.startStoppableRow(f.t, number, nil)
+	row.Generation = generation
+	f.stops[row.Addr] = stop
+	return row
 }
 
 // publish sets the current rows as the proxy's table, and waits for a request to complete.
@@ -104,24 +98,21 @@ func (f *fakeLeader) replace(i int) {
 
 // TestDrainUnderLoad adds, removes, drains and replaces rows under load, and no request may fail.
 func TestDrainUnderLoad(t *testing.T) {
-	t.Run("native", func(t *testing.T) { testDrainUnderLoad(t, requestPath{}, 1000) })
+	forEachPlainPair(t, func(t *testing.T, pp protocolPair) { testDrainUnderLoad(t, pp, 250) })
 }
 
 func TestDrainUnderLongLoad(t *testing.T) {
 	testutil.SlowTier(t)
 	testutil.WithoutRace(t)
-	testDrainUnderLoad(t, requestPath{}, 10_000)
+	forEachPlainPair(t, func(t *testing.T, pp protocolPair) { testDrainUnderLoad(t, pp, 2500) })
 }
 
-func testDrainUnderLoad(t *testing.T, via requestPath, cycles int) {
-	f := &fakeLeader{t: t, stops: map[string]func(){}, sent: &atomic.Int64{}, next: 2, completed: make(chan struct{}, 1)}
+func testDrainUnderLoad(t *testing.T, pp protocolPair, cycles int) {
+	f := &fakeLeader{
+		t: t, pair: pp, stops: map[string]func(){}, sent: &atomic.Int64{}, next: 2, completed: make(chan struct{}, 1),
+	}
 	f.rows = []Row{f.launch(1, 1), f.launch(2, 1)}
-	defer func() {
-		for _, stop := range f.stops {
-			stop()
-		}
-	}()
-	f.p = via.startProxy(t, "n1", &turnCounter{}, actsTable(0, slices.Clone(f.rows)...))
+	f.p = startProxy(t, "n1", &turnCounter{}, actsTable(0, slices.Clone(f.rows)...))
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	var failed atomic.Int64
@@ -130,7 +121,7 @@ func testDrainUnderLoad(t *testing.T, via requestPath, cycles int) {
 	for range 8 {
 		wg.Go(func() {
 			for ctx.Err() == nil {
-				resp, err := testClient(t).Post(f.p.url+"/api/v1/x", "text/plain", strings.NewReader("body"))
+				resp, err := pp.client(t).Post(f.p.url+"/api/v1/x", "text/plain", strings.NewReader("body"))
 				if err != nil || resp.StatusCode != 200 {
 					failed.Add(1)
 				}
@@ -146,7 +137,7 @@ func testDrainUnderLoad(t *testing.T, via requestPath, cycles int) {
 			}
 		})
 	}
-	t.Cleanup(testClient(t).CloseIdleConnections)
+	t.Cleanup(pp.client(t).CloseIdleConnections)
 	for i := range cycles {
 		switch k := i % len(f.rows); i % 5 {
 		case 0:

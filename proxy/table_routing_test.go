@@ -59,7 +59,7 @@ func TestRemovedServiceLeavesTheMetricsAfterItsLastRequest(t *testing.T) {
 		}
 	})
 	registry := prometheus.NewRegistry()
-	p := requestPath{}.startWithConfig(t, Config{Registry: registry}, actsTable(1, row))
+	p := startWithConfig(t, Config{Registry: registry}, actsTable(1, row))
 	go func() {
 		defer close(ended)
 		if resp, err := testClient(t).Get(p.url + "/held"); err == nil {

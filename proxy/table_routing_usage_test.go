@@ -13,18 +13,18 @@ import (
 // TestOnlyAPIRequestsCountForScaling checks that API paths count regardless of their status, unless
 // they are excluded.
 func TestOnlyAPIRequestsCountForScaling(t *testing.T) {
-	onBothPaths(t, testOnlyAPIRequestsCountForScaling)
+	forEachPlainPair(t, testOnlyAPIRequestsCountForScaling)
 }
 
-func testOnlyAPIRequestsCountForScaling(t *testing.T, via requestPath) {
+func testOnlyAPIRequestsCountForScaling(t *testing.T, pp protocolPair) {
 	source := &turnCounter{}
-	p := via.startProxy(t, "n1", source, actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) {
+	p := startProxy(t, "n1", source, actsTable(1, pp.startRow(t, 1, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/health" {
 			w.WriteHeader(http.StatusTeapot)
 		}
 	})))
 	for _, path := range []string{"/", "/page", "/api/v1/acts", "/api/v1/none", "/api/v1/_health", "/api/v1/_count"} {
-		doRequest(t, "GET", p.url+path, "")
+		pp.do(t, "GET", p.url+path, "")
 	}
 	p.stop()
 	if source.served != 2 {
@@ -47,14 +47,14 @@ func TestLoadIsReportedOnce(t *testing.T) {
 }
 
 // TestCountAllIncludesPages checks that excluded paths still do not count.
-func TestCountAllIncludesPages(t *testing.T) { onBothPaths(t, testCountAllIncludesPages) }
+func TestCountAllIncludesPages(t *testing.T) { forEachPlainPair(t, testCountAllIncludesPages) }
 
-func testCountAllIncludesPages(t *testing.T, via requestPath) {
-	source, table := &turnCounter{}, actsTable(1, startBackends(t, 1)...)
+func testCountAllIncludesPages(t *testing.T, pp protocolPair) {
+	source, table := &turnCounter{}, actsTable(1, pp.startRows(t, 1)...)
 	table.Services[0].CountAll, table.Services[0].Uncounted = true, []string{"/ping"}
-	p := via.startProxy(t, "n1", source, table)
+	p := startProxy(t, "n1", source, table)
 	for _, path := range []string{"/", "/page", "/api/v1/acts", "/ping", "/-/alive"} {
-		doRequest(t, "GET", p.url+path, "")
+		pp.do(t, "GET", p.url+path, "")
 	}
 	p.stop()
 	if source.served != 3 {

@@ -54,7 +54,8 @@ func blackholeListener(t *testing.T) (addr string, fill func()) {
 func TestUnacknowledgedRequestIsRetried(t *testing.T) {
 	t.Parallel()
 	addr, cutOff := blackholeListener(t)
-	table := actsTable(1, Row{Number: 1, Generation: 1, Node: "n2", Addr: addr, Direct: true}, startBackend(t, 2, nil))
+	remote := Row{Number: 1, Generation: 1, Node: "n2", Addr: addr, Direct: true}
+	table := withKeepAlive(actsTable(1, remote, startBackend(t, 2, nil)))
 	table.Services[0].Timeout = time.Hour
 	p := startProxy(t, "n1", &turnCounter{}, table)
 	idle, err := p.dial(t.Context(), &upstream{Row: Row{Addr: addr}})
