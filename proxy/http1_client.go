@@ -25,6 +25,9 @@ func (c http1Client) writeResponse(rc *upstreamConn, e *encoder) (err error) {
 	if length := bufs.resp.bodyLength(r.method); length == 0 || (length > 0 && e == nil) {
 		c.lastWrite = after == thenClose && length == int64(bufs.respW-bufs.respR)
 		err = c.copyFixedLength(rc, length)
+		if err == nil && rc.stream != nil {
+			rc.stream.awaitEnd()
+		}
 	} else {
 		err = c.copyAsChunks(rc, e)
 	}

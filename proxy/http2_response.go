@@ -23,6 +23,11 @@ func (s *http2Stream) writeResponse(rc *upstreamConn, e *encoder) error {
 			return err
 		}
 	}
+	if rc.stream != nil && bufs.resp.bodyLength(bufs.req.method) > 0 { // the row's stream may outlast its body
+		if err := s.Flush(); err != nil {
+			return err
+		}
+	}
 
 	trailers, err := c.readTrailers(rc)
 	addFieldLines(s.out.Header(), http.TrailerPrefix, trailers)

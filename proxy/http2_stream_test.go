@@ -174,7 +174,7 @@ func TestHTTP2ConcurrentStreamsKeepTheirBodies(t *testing.T) {
 }
 
 // FuzzHTTP2Translation checks that whatever net/http's server and the parser accept becomes exactly one
-// HTTP/1.1 request with the same method, host, path and length.
+// HTTP/1.1 request with the same method, host, target and length, which a row that uses HTTP/2 gets too.
 func FuzzHTTP2Translation(f *testing.F) {
 	f.Add("GET", "h", "/", "accept", "*/*", int8(0))
 	f.Add("GET", "h", "/a b HTTP/1.1", "x-forwarded-for", "198.51.100.1", int8(0))
@@ -183,6 +183,7 @@ func FuzzHTTP2Translation(f *testing.F) {
 	f.Add("POST", "h", "/", "transfer-encoding", "chunked", int8(5))
 	f.Add("POST", "h", "//x", "content-length", "7", int8(-1))
 	f.Add("OPTIONS", "h", "*", "max-forwards", "3", int8(0))
+	f.Add("GET", "h", "//a%2fb|{c}?d", "te", "trailers", int8(0))
 	p := newCatchAllProxy()
 	f.Fuzz(func(t *testing.T, method, host, path, name, value string, length int8) {
 		u, err := url.ParseRequestURI(path)
@@ -217,6 +218,18 @@ func FuzzHTTP2Translation(f *testing.F) {
 		}
 		if client := got.Header.Values("X-Forwarded-For"); len(client) != 1 || client[0] != untrustedPeer.ip {
 			t.Fatalf("%q names the client %q", out, client)
+		}
+		if strings.HasPrefix(path, "/") && got.RequestURI != string(escapeTarget([]byte(path))) {
+			t.Fatalf("%q has another target than %q", out, path)
+		}
+
+		next := (&http2Upstream{addr: "row"}).newRequest(r.append(nil, &untrustedPeer))
+		target := strings.TrimPrefix(next.URL.RequestURI(), "http://"+host)
+		if next.Method != method || next.Host != host || target != got.RequestURI {
+			t.Fatalf("%q reaches an HTTP/2 row as %+v", out, next)
+		}
+		if next.ContentLength != got.ContentLength {
+			t.Fatalf("%q reaches an HTTP/2 row with the length %d", out, next.ContentLength)
 		}
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptrace"
@@ -66,12 +67,7 @@ func (u *http2Upstream) Write(b []byte) (int, error) {
 		return u.bodyWriter.Write(b)
 	}
 
-	request, err := u.newRequest(b)
-	if err != nil {
-		return 0, err
-	}
-	u.request = request
-
+	u.request = u.newRequest(b)
 	sent := make(chan error, 1)
 	go u.exchange(sent)
 	if err := <-sent; err != nil {
@@ -81,24 +77,16 @@ func (u *http2Upstream) Write(b []byte) (int, error) {
 }
 
 // newRequest converts the text that request.append has written.
-func (u *http2Upstream) newRequest(text []byte) (*http.Request, error) {
+func (u *http2Upstream) newRequest(text []byte) *http.Request {
 	header, body, _ := bytes.Cut(text, []byte("\r\n\r\n"))
 	line, fields, _ := bytes.Cut(text[:len(header)+2], []byte("\n"))
 	method, rest, _ := strings.Cut(string(line), " ")
 	target, _, _ := strings.Cut(rest, " ")
 
-	location, err := url.ParseRequestURI(target)
-	if err != nil {
-		return nil, errTarget
-	}
-	location.Scheme, location.Host = "http", u.addr
-	if path, _, _ := strings.Cut(target, "?"); !strings.HasPrefix(path, "//") {
-		location.Opaque = path // net/url would encode it differently
-	}
-
 	h := http.Header{"User-Agent": nil} // net/http must not add its own
 	addFieldLines(h, "", fields)
-	r := &http.Request{Method: method, URL: location, Host: h.Get("Host"), Header: h}
+	host := cmp.Or(h.Get("Host"), u.addr) // HTTP/1.0 needs none
+	r := &http.Request{Method: method, URL: u.exactURL(host, target), Host: host, Header: h}
 	r.ContentLength, _ = strconv.ParseInt(h.Get("Content-Length"), 10, 64) // 0 if it is absent
 	if h.Get("Transfer-Encoding") != "" {
 		r.ContentLength, r.Trailer = -1, announcedTrailers(h)
@@ -114,7 +102,15 @@ func (u *http2Upstream) newRequest(text []byte) (*http.Request, error) {
 	} else if r.ContentLength != 0 {
 		r.Body = u.bodyReader
 	}
-	return r, nil
+	return r
+}
+
+// exactURL returns a URL for which net/http sends target as it is, instead of encoding it again.
+func (u *http2Upstream) exactURL(host, target string) *url.URL {
+	if strings.HasPrefix(target, "//") {
+		target = "//" + host + target // net/url takes its start for a host, which net/http then removes
+	}
+	return &url.URL{Scheme: "http", Host: u.addr, Opaque: target}
 }
 
 // announcedTrailers returns nil if there are none.
@@ -153,9 +149,7 @@ func (u *http2Upstream) exchange(sent chan<- error) {
 	final := http2Header{response: response, err: err}
 	if err == nil {
 		defer response.Body.Close()
-		if response.ContentLength == 0 && !statusForbidsBody(response.StatusCode) {
-			response.Header.Set("Content-Length", "0")
-		}
+		u.chooseFraming(response)
 		final.text = responseText(response.StatusCode, response.Header)
 	}
 
@@ -163,6 +157,19 @@ func (u *http2Upstream) exchange(sent chan<- error) {
 	case u.headers <- final:
 		<-u.ctx.Done()
 	case <-u.ctx.Done():
+	}
+}
+
+// chooseFraming sets or removes Content-Length, which decides how an HTTP/1.1 client gets the body.
+func (u *http2Upstream) chooseFraming(response *http.Response) {
+	if u.request.Method == http.MethodHead || statusForbidsBody(response.StatusCode) {
+		return
+	}
+
+	if len(response.Trailer) > 0 && u.request.Header.Get("Te") != "" {
+		response.Header.Del("Content-Length") // only chunks can carry trailers
+	} else if response.ContentLength == 0 {
+		response.Header.Set("Content-Length", "0")
 	}
 }
 
@@ -221,10 +228,30 @@ func (u *http2Upstream) Read(b []byte) (int, error) {
 
 // readTrailers waits for the end of a response whose body has been read, and returns the field lines after it.
 func (u *http2Upstream) readTrailers() ([]byte, error) {
+	if statusForbidsBody(u.response.StatusCode) { // net/http would miss the body whose length a 304 states
+		u.awaitEnd()
+		return nil, nil
+	}
+
 	if _, err := u.Read(make([]byte, 1)); err != io.EOF {
 		return nil, cmp.Or[error](err, errResponseLeftover)
 	}
-	return appendFieldLines(nil, u.response.Trailer), nil
+
+	trailers := u.response.Trailer
+	if !isGRPCType(u.response.Header.Get("Content-Type")) { // those of gRPC are the application's metadata
+		maps.DeleteFunc(trailers, func(name string, _ []string) bool { return !forwardsTrailer(name) })
+	}
+	return appendFieldLines(nil, trailers), nil
+}
+
+// streamEndGrace is how long a row may take to end its stream after a complete response.
+const streamEndGrace = 100 * time.Millisecond
+
+// awaitEnd is called after a complete response, whose stream may end in a frame of its own. Closing before that
+// would reset the stream, and servers close a connection that has many resets.
+func (u *http2Upstream) awaitEnd() {
+	defer time.AfterFunc(streamEndGrace, func() { u.Close() }).Stop()
+	u.Read(make([]byte, 1)) // no result changes the response
 }
 
 // translateError returns why u was interrupted, and otherwise maps a stream reset to a response. A reset does not
