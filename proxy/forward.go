@@ -76,10 +76,10 @@ func (c *clientConn) admitAndForward() (code int, err error) {
 
 // finishRequest releases and records a request that completed with the given status code.
 func (c *clientConn) finishRequest(code int) {
-	bufs := c.bufs
+	bufs, r := c.bufs, &c.bufs.req
 	bufs.state.releaseUpstream()
 	c.silentSince.Store(0)
-	c.proxy.recordRequest(&bufs.state, code, bufs.req.method, unsafeString(bufs.req.target), c.peer.ip, unsafeString(bufs.req.id))
+	c.proxy.recordRequest(&bufs.state, code, r.method, unsafeString(r.target), c.peer.ip, unsafeString(r.id))
 
 	bufs.body, bufs.pump = nil, nil
 	if len(bufs.out) > maxPooledBuffer {
@@ -183,20 +183,29 @@ func (c *clientConn) attempt(u *upstream) attemptResult {
 			result.sent = sent
 		}
 
-		if !reused || !noResponse {
+		if !reused {
+			return result
+		}
+		if !noResponse {
+			u.reuse.noteReuse()
 			return result
 		}
 
 		// The row may have just closed the idle connection. That says nothing about its health, so
 		// try a new connection.
 		c.noteFailedReuse(rc, result.err, idleMillis)
-		if !c.bufs.pump.isReplayable() || !mayResendOnNewConn(c.bufs.req.method, result.err) {
+		if !c.mayResend(result.err) {
 			return result
 		}
 		if !errors.Is(result.err, errStaleConn) { // the row may have received the request
 			c.proxy.metrics.retries.Add(1)
 		}
 	}
+}
+
+// mayResend reports whether the request can go to a new connection after a kept one has failed with err.
+func (c *clientConn) mayResend(err error) bool {
+	return c.bufs.pump.isReplayable() && mayResendOnNewConn(c.bufs.req.method, err)
 }
 
 // prepareAttempt writes the request for u to bufs.out, and returns an idle connection for it, or nil. A request
@@ -207,8 +216,14 @@ func (c *clientConn) prepareAttempt(u *upstream) *upstreamConn {
 	keepsConns := bufs.state.service.keepsConns(u, now)
 
 	// Many servers send a body after HEAD, which may come late and be taken for the next response.
-	bufs.req.singleUse = !keepsConns || bufs.req.method == "HEAD"
+	singleUse := !keepsConns || bufs.req.method == "HEAD"
+
+	// A server that is told to close does so even if it has not read the body. Its kernel then resets the
+	// connection, and drops the end of the response. So the row is told only if there is no body.
+	bufs.req.singleUse = singleUse && bufs.req.hasNoBody()
 	bufs.out = append(bufs.req.append(bufs.out[:0], &c.peer), bufs.body...)
+	bufs.req.singleUse = singleUse
+
 	if !keepsConns {
 		return nil
 	}

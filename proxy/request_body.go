@@ -6,6 +6,7 @@ import (
 	"os"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // requestBody reads a body from its client, without the framing, and enforces the limits on its size and rate.
@@ -22,7 +23,8 @@ type requestBody struct {
 	stopping atomic.Bool // an interrupt ends the current read
 
 	mu        sync.Mutex
-	responded bool // the row has started to respond, so the response's timeouts apply
+	responded bool          // the row has started to respond, so the response's timeouts apply
+	excused   time.Duration // see excuseWait
 }
 
 var errStopped = errors.New("the rest of the request body is no longer needed")
@@ -69,16 +71,24 @@ func (b *requestBody) count(n int, ended bool) error {
 		return io.EOF
 	}
 
-	if b.limits.isTooSlow(b.total, b.clock.waited()) && !b.hasResponse() {
+	if b.isTooSlow() {
 		return errBodyTooSlow
 	}
 	return nil
 }
 
-func (b *requestBody) hasResponse() bool {
+func (b *requestBody) isTooSlow() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.responded
+	return !b.responded && b.limits.isTooSlow(b.total, b.clock.waited()-b.excused)
+}
+
+// excuseWait leaves the first d of the wait for the client out of its rate. A response lifts the minimum rate,
+// but no row can respond to a stream while that is read ahead.
+func (b *requestBody) excuseWait(d time.Duration) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.excused = d
 }
 
 // readChunks reads once, and decodes the chunks in place.

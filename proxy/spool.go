@@ -120,7 +120,7 @@ func (s *spool) keepInMemory() bool {
 func (s *spool) moveToDisk() bool {
 	p, n := s.proxy, int64(len(s.last))
 	if s.onDisk+n > s.reserved {
-		if !hasSpareDisk(p.cfg.SpoolDir, diskStep) || !p.bufferDisk.reserve(diskStep, p.cfg.bufferDisk) {
+		if !p.reserveDiskStep() {
 			return false
 		}
 		s.reserved += diskStep

@@ -37,6 +37,19 @@ func (b *budget) reserve(n, limit int64) bool {
 
 func (b *budget) release(n int64) { b.used.Add(-n) }
 
+// reserveDiskStep reports whether it has reserved diskStep. It assumes that no reservation has been written yet,
+// because many slow clients could otherwise each find the same space free.
+func (p *Proxy) reserveDiskStep() bool {
+	if !p.bufferDisk.reserve(diskStep, p.cfg.bufferDisk) {
+		return false
+	}
+	if !hasSpareDisk(p.cfg.SpoolDir, p.bufferDisk.used.Load()) {
+		p.bufferDisk.release(diskStep)
+		return false
+	}
+	return true
+}
+
 // createSpoolFile returns a file that has no name, so that nobody else can open it and it is gone after a crash.
 func createSpoolFile(dir string) (*os.File, error) {
 	return os.OpenFile(dir, unix.O_TMPFILE|os.O_EXCL|os.O_RDWR, 0o600)

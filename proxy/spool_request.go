@@ -24,12 +24,21 @@ func (rs *requestState) buffers() bool { return rs.service.Buffer && !rs.inside 
 // mayReadAhead leaves out what a row that uses HTTP/2 may expect as a stream. Such a row needs no protection.
 func (c *clientConn) mayReadAhead() bool {
 	r, state := &c.bufs.req, &c.bufs.state
-	if !state.buffers() || r.length > maxSpooled || isGRPCType(r.get("Content-Type")) {
+	if !state.buffers() || r.length > maxSpooled {
+		return false
+	}
+	if isGRPCType(r.get("Content-Type")) || r.isResumableUpload() {
 		return false
 	}
 
 	usesHTTP2 := len(state.service.rows) > 0 && state.service.rows[0].HTTP2
 	return !usesHTTP2 || (!r.chunked && r.length <= maxInlineBody)
+}
+
+// isResumableUpload reports whether the client uses tus, or its successor at the IETF. If its connection breaks,
+// it continues after the last byte that the row has received.
+func (r *request) isResumableUpload() bool {
+	return r.get("Tus-Resumable") != "" || r.get("Upload-Complete") != ""
 }
 
 // readAhead reads as much of the body as it may. If that is all of it, the request gets a length.
@@ -59,7 +68,7 @@ func (p *bodyPump) readAhead() error {
 	}
 
 	c.removeTimeout()
-	c.bufs.state.refresh() // rows may have come and gone meanwhile
+	c.bufs.state.refreshRows()
 	c.bufs.state.restartResponseDeadline()
 	if end == io.EOF {
 		p.useWholeBody()
@@ -67,6 +76,16 @@ func (p *bodyPump) readAhead() error {
 		p.held.dropAfterRead()
 	}
 	return nil
+}
+
+// refreshRows is like refresh, but a request stays with the service that has admitted it, even if its route has moved.
+func (rs *requestState) refreshRows() {
+	routing := rs.proxy.routing.Load()
+	if s := routing.services[rs.service.Name]; s != nil {
+		rs.routing, rs.service = routing, s
+		return
+	}
+	rs.refresh()
 }
 
 // timedBody reads a body with the timeout for a client that stalls.
@@ -79,6 +98,9 @@ func (b timedBody) Read(buf []byte) (int, error) {
 
 // fillUntilPause returns nil if it has left a read in progress, because that of a stream cannot be resumed.
 func (p *bodyPump) fillUntilPause() (end error) {
+	p.excuseWait(maxReadAheadTime)
+	defer func() { p.excuseWait(p.clock.waited()) }()
+
 	filled := make(chan error, 1)
 	go func() {
 		defer p.c.recoverRequest(p.c.conn)

@@ -1,6 +1,9 @@
 package proxy
 
-import "io"
+import (
+	"io"
+	"strings"
+)
 
 // With Service.Buffer, a response is spooled once its client has kept it waiting. The row then sends the rest at
 // its own speed, and its worker is free. The sweep notices that, so a response that flows pays nothing.
@@ -17,15 +20,19 @@ func (c *clientConn) offerSpooling(rc *upstreamConn) {
 		return
 	}
 
-	// The row of a live stream should notice a slow client, as it does behind nginx with this header.
-	isLive := bufs.state.isStream || equalFold(bufs.resp.get("X-Accel-Buffering"), "no")
-	if isLive || rc.row.HTTP2 || !bufs.pump.fullyRead() {
+	if bufs.isLiveResponse() || rc.row.HTTP2 || !bufs.pump.fullyRead() {
 		return
 	}
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.sweepsToSpool = blockedSweeps
+}
+
+// isLiveResponse reports whether the row should notice a slow client, so that it can skip events or a camera's frames.
+func (b *requestBuffers) isLiveResponse() bool {
+	return b.state.isStream || strings.HasPrefix(b.resp.get("Content-Type"), "multipart/x-mixed-replace") ||
+		equalFold(b.resp.get("X-Accel-Buffering"), "no") // as for nginx
 }
 
 // noteBlocked is called by each sweep that finds the response waiting for its client.

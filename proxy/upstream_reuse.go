@@ -19,6 +19,13 @@ type reuseState struct {
 	second, requests atomic.Int64 // the requests that have been counted in that second
 	busyUntil        atomic.Int64
 	distrustedUntil  atomic.Int64
+	hasReused        atomic.Bool // a kept connection has carried a response
+}
+
+func (r *reuseState) noteReuse() {
+	if !r.hasReused.Load() { // so that the requests of a busy row write nothing
+		r.hasReused.Store(true)
+	}
 }
 
 // countRequest counts only while the answer is in doubt, so that the requests of a busy row write nothing.
@@ -51,10 +58,12 @@ func (c *clientConn) noteStrayBytes(rc *upstreamConn) {
 	}
 }
 
-// noteFailedReuse is called when a kept connection has failed with err, before any response.
+// noteFailedReuse is called when a kept connection has failed with err, before any response. A server that
+// does keep connections still closes them when it reloads. That is held against it only if it costs a request.
 func (c *clientConn) noteFailedReuse(rc *upstreamConn, err error, idleMillis int64) {
 	closedAtOnce := idleMillis <= safeIdleMillis && isUpstreamFault(err) && !isNetworkUnreachable(err)
-	if closedAtOnce || err == errStrayBytes || err == errResponseLeftover {
+	harmless := rc.row.reuse.hasReused.Load() && c.mayResend(err)
+	if (closedAtOnce && !harmless) || err == errStrayBytes || err == errResponseLeftover {
 		c.distrust(rc.row)
 	}
 }
