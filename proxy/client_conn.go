@@ -180,6 +180,9 @@ func (c *clientConn) recoverConn() {
 		if c.bufs != nil {
 			c.bufs.state.releaseUpstream()
 		}
+		if rc := c.upstreamConn; rc != nil { // only this goroutine writes it
+			c.discardConn(rc)
+		}
 		c.proxy.cfg.Logger.Error("panic while serving connection", "reason", r, "stack", string(debug.Stack()))
 	}
 }

@@ -103,6 +103,10 @@ var (
 		status: errBodyTimeout.status, message: errBodyTimeout.message, limit: limitBodyTime,
 		reason: "the client's upload was too slow (--min-body-rate)",
 	}
+	errHeaderTooLargeForRow = &localResponse{
+		status: errHeaderTooLarge.status, message: errHeaderTooLarge.message,
+		reason: "the request header is larger than the container accepts over HTTP/2",
+	}
 	errHTTP2Upgrade = &localResponse{
 		status:  http.StatusHTTPVersionNotSupported,
 		message: "this service uses HTTP/2, which cannot upgrade a connection",

@@ -216,14 +216,8 @@ func (c *clientConn) prepareAttempt(u *upstream) *upstreamConn {
 	keepsConns := bufs.state.service.keepsConns(u, now)
 
 	// Many servers send a body after HEAD, which may come late and be taken for the next response.
-	singleUse := !keepsConns || bufs.req.method == "HEAD"
-
-	// A server that is told to close does so even if it has not read the body. Its kernel then resets the
-	// connection, and drops the end of the response. So the row is told only if there is no body.
-	bufs.req.singleUse = singleUse && bufs.req.hasNoBody()
+	bufs.req.singleUse = !keepsConns || bufs.req.method == "HEAD"
 	bufs.out = append(bufs.req.append(bufs.out[:0], &c.peer), bufs.body...)
-	bufs.req.singleUse = singleUse
-
 	if !keepsConns {
 		return nil
 	}

@@ -83,12 +83,15 @@ func (r *request) append(b []byte, peer *peerInfo) []byte {
 		b = appendLength(b, r.length)
 	}
 
+	// A server that is told to close does so even if it has not read the body. Its kernel then resets the
+	// connection, and drops the end of the response.
+	asksToClose := r.singleUse && r.hasNoBody()
 	switch {
 	case r.wantsUpgrade():
 		b = r.appendUpgrade(b)
-	case r.singleUse && r.trailers: // Puma and gunicorn do not find "close" in a list, but the proxy closes too
+	case asksToClose && r.trailers: // Puma and gunicorn do not find "close" in a list, but the proxy closes too
 		b = append(b, "Connection: TE, close\r\nTE: trailers\r\n"...)
-	case r.singleUse:
+	case asksToClose:
 		b = append(b, "Connection: close\r\n"...)
 	case r.trailers:
 		b = append(b, "Connection: TE\r\nTE: trailers\r\n"...)
@@ -127,7 +130,7 @@ func (re *response) append(b []byte, r *request, state *requestState, after afte
 		switch {
 		case f.drop, len(state.service.Headers) > 0 && state.service.overridesHeader(f.name):
 		case f.id == fieldOther, f.id >= fieldExpect && f.id <= fieldRequestID,
-			f.id == fieldTrailer && re.chunked && r.acceptsTrailers():
+			f.id == fieldTrailer && re.length < 0 && r.acceptsTrailers():
 			b = f.append(b)
 		}
 	}

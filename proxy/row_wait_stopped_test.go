@@ -9,13 +9,13 @@ import (
 func TestStoppedServiceAnswersAtOnceAndIsRecordedWithItsClient(t *testing.T) {
 	table := untimedTable()
 	table.Services[0].Stopped = true
-	recorded := make(chan RecordedRequest, 1)
-	record := func(r RecordedRequest) {
-		r.ID = strings.Clone(r.ID)
-		recorded <- r
-	}
+	forEachClientProtocol(t, func(t *testing.T, pp protocolPair) {
+		recorded := make(chan RecordedRequest, 1)
+		record := func(r RecordedRequest) {
+			r.ID = strings.Clone(r.ID)
+			recorded <- r
+		}
 
-	forEachClient(t, func(t *testing.T, pp protocolPair) {
 		c := pp.start(t, Config{Hold: noTimeout, RecordRequest: record}, table)
 		if resp, _ := c.get(t, "/", "X-Request-Id", "abc"); resp.StatusCode != http.StatusServiceUnavailable {
 			t.Errorf("status = %d, want 503", resp.StatusCode)

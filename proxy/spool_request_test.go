@@ -21,12 +21,6 @@ func bufferedTable(rows ...Row) Table {
 	return table
 }
 
-// forEachClient runs a test with a container that uses HTTP/1.1.
-func forEachClient(t *testing.T, test func(*testing.T, protocolPair)) {
-	t.Run("http1", func(t *testing.T) { test(t, protocolPair{}) })
-	t.Run("http2", func(t *testing.T) { test(t, protocolPair{secure: true, clientHTTP2: true}) })
-}
-
 // describeBody responds with the body's announced length and its hash.
 func describeBody(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
@@ -34,7 +28,7 @@ func describeBody(w http.ResponseWriter, r *http.Request) {
 }
 
 func TestUploadWithoutLengthArrivesWithOne(t *testing.T) {
-	forEachClient(t, func(t *testing.T, pp protocolPair) {
+	forEachClientProtocol(t, func(t *testing.T, pp protocolPair) {
 		c := pp.start(t, Config{SpoolDir: t.TempDir()}, bufferedTable(pp.startRow(t, 1, describeBody)))
 		for _, size := range []int{1, maxInlineBody, maxInlineBody + 1, maxSpooledMemory, 3<<20 + 1} {
 			body := randomBytes(size)
@@ -47,7 +41,7 @@ func TestUploadWithoutLengthArrivesWithOne(t *testing.T) {
 }
 
 func TestSlowUploadOccupiesNoContainer(t *testing.T) {
-	forEachClient(t, func(t *testing.T, pp protocolPair) {
+	forEachClientProtocol(t, func(t *testing.T, pp protocolPair) {
 		c := pp.start(t, Config{}, bufferedTable(pp.startRow(t, 1, describeBody)))
 		body, upload := io.Pipe()
 		req, _ := http.NewRequestWithContext(t.Context(), "POST", c.url, body)
@@ -77,7 +71,7 @@ func TestSlowUploadOccupiesNoContainer(t *testing.T) {
 
 func TestHeldBodyIsRetriedWhereItsMethodAllows(t *testing.T) {
 	body := randomBytes(2 << 20)
-	forEachClient(t, func(t *testing.T, pp protocolPair) {
+	forEachClientProtocol(t, func(t *testing.T, pp protocolPair) {
 		for method, want := range map[string]int{"PUT": http.StatusOK, "POST": http.StatusBadGateway} {
 			var died atomic.Bool
 			dieOnce := func(w http.ResponseWriter, r *http.Request) {

@@ -9,7 +9,7 @@ import (
 
 func TestSlowDownloadFreesItsWorker(t *testing.T) {
 	body := randomBytes(24 << 20) // more than the socket buffers hold
-	forEachClient(t, func(t *testing.T, pp protocolPair) {
+	forEachClientProtocol(t, func(t *testing.T, pp protocolPair) {
 		written := make(chan error, 1)
 		row := pp.startRow(t, 1, func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path == "/length" {

@@ -166,6 +166,9 @@ func (u *http2Upstream) chooseFraming(response *http.Response) {
 		return
 	}
 
+	for name := range response.Trailer { // net/http has taken the announcement out of the header
+		response.Header.Add("Trailer", name)
+	}
 	if len(response.Trailer) > 0 && u.request.Header.Get("Te") != "" {
 		response.Header.Del("Content-Length") // only chunks can carry trailers
 	} else if response.ContentLength == 0 {
@@ -259,6 +262,11 @@ func (u *http2Upstream) awaitEnd() {
 func (u *http2Upstream) translateError(err error) error {
 	if cause := context.Cause(u.ctx); cause != nil {
 		return cause
+	}
+
+	// The client's fault must not eject the row. net/http exports no type for it, so a test pins the text.
+	if strings.Contains(err.Error(), "request header list larger") {
+		return errHeaderTooLargeForRow
 	}
 
 	var reset http2.StreamError

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -99,5 +100,23 @@ func TestGRPCTrailersPassUnchanged(t *testing.T) {
 				t.Errorf("trailer %s = %.100q, want %.100q", name, got[name], want)
 			}
 		}
+	}
+}
+
+func TestHeaderAboveTheContainersLimitEjectsNoRow(t *testing.T) {
+	server := httptest.NewUnstartedServer(http.NotFoundHandler())
+	server.Config.MaxHeaderBytes = 8 << 10
+	server.Config.Protocols = new(http.Protocols)
+	server.Config.Protocols.SetUnencryptedHTTP2(true)
+	server.Start()
+	t.Cleanup(server.Close)
+
+	row := Row{Number: 1, Generation: 1, Addr: server.Listener.Addr().String(), Direct: true, HTTP2: true}
+	c := protocolPair{}.start(t, Config{}, untimedTable(row))
+	c.get(t, "/") // the connection now knows the limit
+
+	resp, _ := c.get(t, "/", "Cookie", strings.Repeat("a", 12<<10))
+	if resp.StatusCode != http.StatusRequestHeaderFieldsTooLarge || c.proxy.suspected.count() > 0 {
+		t.Errorf("status = %d with %d suspects, want 431 and none", resp.StatusCode, c.proxy.suspected.count())
 	}
 }

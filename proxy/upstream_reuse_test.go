@@ -38,7 +38,7 @@ func TestConnectionsAreKeptOnlyAboveTheRate(t *testing.T) {
 	}
 }
 
-// startWithReuseRule runs a proxy that keeps connections only to a busy row, and says whether row is one.
+// startWithReuseRule runs a proxy that keeps connections only to a busy row, and makes row one if busy is true.
 func startWithReuseRule(t *testing.T, row Row, busy bool) *testProxy {
 	table := untimedTable(row)
 	table.Services[0].KeepAliveIfBusy = true
