@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"orch/proxy/http1"
 )
 
 var errNotAllowed = &localResponse{
@@ -39,10 +41,11 @@ func (s *service) setAccessRules(old *service) {
 
 // admit applies the service's access rules and redirects, reads the sticky cookie, and counts the
 // request for autoscaling. target is as the client sent it.
-func (rs *requestState) admit(ctx context.Context, peer *peerInfo, h *header, target string) (err error) {
+func (rs *requestState) admit(ctx context.Context, peer *peerInfo, h *http1.Header, target string) (err error) {
 	s := rs.service
 	if s.sticky != nil || len(s.LoginKey) > 0 {
-		rs.secure = peer.scheme == "https" || (peer.isTrustedProxy() && equalFold(h.get("X-Forwarded-Proto"), "https"))
+		forwardedAsHTTPS := peer.isTrustedProxy() && http1.EqualFold(h.Get("X-Forwarded-Proto"), "https")
+		rs.secure = peer.scheme == "https" || forwardedAsHTTPS
 	}
 
 	rs.inside = peer.inside
@@ -65,7 +68,7 @@ func (rs *requestState) admit(ctx context.Context, peer *peerInfo, h *header, ta
 		err = rs.usePreview(h)
 	}
 	if s.sticky != nil {
-		rs.cookie = findCookie(h.get("Cookie"), s.sticky.name)
+		rs.cookie = findCookie(h.Get("Cookie"), s.sticky.name)
 	}
 
 	return err
@@ -100,7 +103,7 @@ func (rs *requestState) matchRedirect(target string) error {
 
 // checkAccess checks the password last, so that guessing is rate limited and a redirect does not
 // make a browser ask twice.
-func (rs *requestState) checkAccess(ctx context.Context, h *header, target string) error {
+func (rs *requestState) checkAccess(ctx context.Context, h *http1.Header, target string) error {
 	s, client := rs.service, rs.sender.addr
 	if refusal := s.refusalOf(client, rs.sender.agent); refusal != nil {
 		return refusal
@@ -124,15 +127,17 @@ func (rs *requestState) checkAccess(ctx context.Context, h *header, target strin
 		return rs.checkLogin(ctx, clientKeyOf(client), h)
 	}
 
-	return s.auth.check(ctx, rs.proxy.hashing, clientKeyOf(client), h.get("Authorization"))
+	return s.auth.check(ctx, rs.proxy.hashing, clientKeyOf(client), h.Get("Authorization"))
 }
 
 // answersPreflight reports whether an OPTIONS request is a CORS preflight that the service's headers
 // answer. Browsers send it without a password. It is not forwarded, because many applications serve
 // a page to any method.
-func (s *service) answersPreflight(h *header) bool {
-	return h.get("Origin") != "" && h.get("Access-Control-Request-Method") != "" && h.get("Authorization") == "" &&
-		slices.ContainsFunc(s.Headers, func(h Header) bool { return equalFold(h.Name, "access-control-allow-origin") && h.Value != "" })
+func (s *service) answersPreflight(h *http1.Header) bool {
+	return h.Get("Origin") != "" && h.Get("Access-Control-Request-Method") != "" && h.Get("Authorization") == "" &&
+		slices.ContainsFunc(s.Headers, func(h Header) bool {
+			return http1.EqualFold(h.Name, "access-control-allow-origin") && h.Value != ""
+		})
 }
 
 func (s *service) allows(client netip.Addr) bool {

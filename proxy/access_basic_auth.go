@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"golang.org/x/crypto/bcrypt"
+
+	"orch/proxy/http1"
 )
 
 // maxCredentials limits the bytes of "user:password". bcrypt reads only 72 bytes of a password.
@@ -97,10 +99,10 @@ func (u *authUser) isVerified(digest [sha256.Size]byte) bool {
 // malformed.
 func appendCredentials(b []byte, authorization string) []byte {
 	scheme, encoded, _ := strings.Cut(authorization, " ")
-	if !equalFold(scheme, "basic") || base64.StdEncoding.DecodedLen(len(encoded)) > maxCredentials {
+	if !http1.EqualFold(scheme, "basic") || base64.StdEncoding.DecodedLen(len(encoded)) > maxCredentials {
 		return b
 	}
-	decoded, err := base64.StdEncoding.AppendDecode(b, trimOWS(unsafeBytes(encoded)))
+	decoded, err := base64.StdEncoding.AppendDecode(b, http1.TrimOWS(unsafeBytes(encoded)))
 	if err != nil {
 		return b
 	}
@@ -181,14 +183,14 @@ const loginCookiePrefix = "orch_login="
 const privateResponse = "Cache-Control: private\r\n"
 
 // checkLogin admits a request that has the login cookie or a password, and removes the cookie from h.
-func (rs *requestState) checkLogin(ctx context.Context, client clientKey, h *header) error {
+func (rs *requestState) checkLogin(ctx context.Context, client clientKey, h *http1.Header) error {
 	mac := hmac.New(sha256.New, rs.service.LoginKey)
 	mac.Write(appendNormalizedHost(nil, rs.host))
 	cookie := loginCookiePrefix + base64.RawURLEncoding.EncodeToString(mac.Sum(nil))
 
 	valid := false
 	// There may be several, because another host of the domain can set a cookie of the same name.
-	others := slices.DeleteFunc(strings.Split(h.get("Cookie"), ";"), func(pair string) bool {
+	others := slices.DeleteFunc(strings.Split(h.Get("Cookie"), ";"), func(pair string) bool {
 		pair = strings.TrimSpace(pair)
 		valid = valid || hmac.Equal([]byte(pair), []byte(cookie))
 		return pair == "" || strings.HasPrefix(pair, loginCookiePrefix)
@@ -203,7 +205,7 @@ func (rs *requestState) checkLogin(ctx context.Context, client clientKey, h *hea
 		return nil
 	}
 
-	if err := rs.service.auth.check(ctx, rs.proxy.hashing, client, h.get("Authorization")); err != nil {
+	if err := rs.service.auth.check(ctx, rs.proxy.hashing, client, h.Get("Authorization")); err != nil {
 		return err
 	}
 

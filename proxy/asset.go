@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"orch/proxy/http1"
 )
 
 // Frameworks put a hash into the names of their static files, so during an update each build lacks the assets
@@ -37,7 +39,7 @@ var (
 // assetKindOf runs for every request, so it must not allocate.
 func assetKindOf(requestPath string) assetKind {
 	extension := path.Ext(requestPath)
-	matches := func(known string) bool { return equalFold(extension, known) }
+	matches := func(known string) bool { return http1.EqualFold(extension, known) }
 
 	switch {
 	case extension == "":
@@ -57,7 +59,7 @@ func (rs *requestState) isStaticFile() bool {
 
 // lacksAsset reports whether a response shows that its build does not have a static file.
 // The server of a single-page application responds to every unknown path with its page.
-func lacksAsset(requestPath string, code int, h *header) bool {
+func lacksAsset(requestPath string, code int, h *http1.Header) bool {
 	kind := assetKindOf(requestPath)
 	if code == http.StatusNotFound {
 		return kind != notAnAsset
@@ -66,7 +68,7 @@ func lacksAsset(requestPath string, code int, h *header) bool {
 }
 
 // hasAsset reports whether the other build's response should replace the first.
-func hasAsset(code int, h *header) bool {
+func hasAsset(code int, h *http1.Header) bool {
 	switch code {
 	case http.StatusOK, http.StatusPartialContent:
 		return !isHTML(h)
@@ -76,8 +78,8 @@ func hasAsset(code int, h *header) bool {
 	return false
 }
 
-func isHTML(h *header) bool {
-	mediaType, _, _ := strings.Cut(h.get("Content-Type"), ";")
+func isHTML(h *http1.Header) bool {
+	mediaType, _, _ := strings.Cut(h.Get("Content-Type"), ";")
 	return strings.EqualFold(strings.TrimSpace(mediaType), "text/html")
 }
 
@@ -100,7 +102,7 @@ type assetRetry struct {
 
 // beginAssetRetry is called with the claimed row's response to a request without a body.
 // It returns nil if the client should get that response at once.
-func (rs *requestState) beginAssetRetry(code int, h *header) *assetRetry {
+func (rs *requestState) beginAssetRetry(code int, h *http1.Header) *assetRetry {
 	s := rs.latestService() // the page may come from a node that learned of the new build earlier
 	if s == nil || !s.hasOtherBuild(rs.upstream.Build) {
 		return nil
@@ -178,11 +180,11 @@ func (a *assetRetry) abandon() {
 // It returns the connection of the response that the client should get.
 func (c *clientConn) retryMissingAsset(first *upstreamConn) *upstreamConn {
 	bufs := c.bufs
-	if !bufs.req.hasNoBody() {
+	if !bufs.req.HasNoBody() {
 		return first
 	}
 
-	retry := bufs.state.beginAssetRetry(bufs.resp.code, &bufs.resp.header)
+	retry := bufs.state.beginAssetRetry(bufs.resp.Code, &bufs.resp.Header)
 	if retry == nil {
 		return first
 	}
@@ -192,7 +194,7 @@ func (c *clientConn) retryMissingAsset(first *upstreamConn) *upstreamConn {
 	bufs.swapResponse(unused)
 
 	second, err := c.requestAsset(retry)
-	if err == nil && hasAsset(bufs.resp.code, &bufs.resp.header) {
+	if err == nil && hasAsset(bufs.resp.Code, &bufs.resp.Header) {
 		if c.attachUpstream(second) {
 			c.dropResponse(first, unused)
 		} else {
@@ -221,7 +223,7 @@ func (b *requestBuffers) swapResponse(other *requestBuffers) {
 // dropResponse ends a response that the client does not get. It keeps rc only if bufs has the whole body.
 func (c *clientConn) dropResponse(rc *upstreamConn, bufs *requestBuffers) {
 	resp := &bufs.resp
-	if resp.bodyLength(c.bufs.req.method) != int64(bufs.respW-bufs.respR) {
+	if resp.BodyLength(c.bufs.req.Method) != int64(bufs.respW-bufs.respR) {
 		rc.Close()
 		return
 	}
@@ -276,10 +278,10 @@ func (c *clientConn) exchangeHeaders(rc *upstreamConn) (err error) {
 		if err := c.readResponseHeader(rc); err != nil {
 			return err
 		}
-		if bufs.resp.code == http.StatusSwitchingProtocols {
+		if bufs.resp.Code == http.StatusSwitchingProtocols {
 			return errResponseUpgrade
 		}
-		if bufs.resp.code >= http.StatusOK {
+		if bufs.resp.Code >= http.StatusOK {
 			c.dropExcess(rc)
 			return nil
 		}

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"orch/proxy/http1"
 )
 
 // Certificate is a TLS certificate that the proxy serves for some names.
@@ -273,21 +275,21 @@ func (c *clientConn) intercept() error {
 	if certs == nil && c.proxy.cfg.Redirects != RedirectAlways {
 		return nil
 	}
-	if resp := certs.challengeResponse(r.path); resp != nil || c.peer.scheme == "https" {
+	if resp := certs.challengeResponse(r.Path); resp != nil || c.peer.scheme == "https" {
 		return resp
 	}
-	origin := c.proxy.httpsOrigin(certs, unsafeString(r.host), r.path)
+	origin := c.proxy.httpsOrigin(certs, unsafeString(r.Host), r.Path)
 	if origin == "" || r.forwardedAsHTTPS() {
 		return nil
 	}
-	return redirectResponse(origin, unsafeString(r.target))
+	return redirectResponse(origin, unsafeString(r.Target))
 }
 
 // forwardedAsHTTPS reports whether a proxy in front terminated TLS. Any peer is believed, because a
 // client that lies only loses its own redirect.
 func (r *request) forwardedAsHTTPS() bool {
-	for i := range r.fields {
-		if f := &r.fields[i]; f.id == fieldForwardedProto && equalFold(f.value, "https") {
+	for i := range r.Fields {
+		if f := &r.Fields[i]; f.ID == http1.FieldForwardedProto && http1.EqualFold(f.Value, "https") {
 			return true
 		}
 	}

@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -11,6 +10,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"orch/proxy/http1"
 )
 
 // clientConn is a client connection or one of its HTTP/2 streams, served by one goroutine. It holds no buffers
@@ -292,10 +293,10 @@ func (c *clientConn) serveBuffered() bool {
 		}
 
 		b := bufs.in[bufs.r:bufs.w]
-		end, next, err := scanHeader(b, bufs.scan)
+		end, next, err := http1.ScanHeader(b, bufs.scan)
 		switch {
-		case err == nil && (end == 0 || end > c.proxy.limits.size):
-			err = checkPartialHeader(b, bufs.scan, &c.proxy.limits)
+		case err == nil && (end == 0 || end > c.proxy.limits.Size):
+			err = http1.CheckPartialHeader(b, bufs.scan, &c.proxy.limits)
 		}
 		if err == nil && end == 0 {
 			bufs.scan = next
@@ -338,32 +339,6 @@ func (c *clientConn) serveBuffered() bool {
 	}
 
 	return false
-}
-
-// checkPartialHeader checks the request line and size of an incomplete or oversized header. The
-// bytes before seen have already been checked.
-func checkPartialHeader(b []byte, seen int, limits *headerLimits) error {
-	if seen == 0 {
-		const lineOverhead = 64 // bytes of the request line that the method and version may take
-		line := bytes.IndexByte(b[:min(len(b), limits.target+lineOverhead)], '\n')
-		if line < 0 && len(b) > limits.target+lineOverhead {
-			return errTargetTooLong
-		}
-
-		if line >= 0 {
-			var r request
-			r.limits = limits
-			if err := r.parseRequestLine(b[:max(line-1, 0)]); err != nil {
-				return err
-			}
-		}
-	}
-
-	if len(b) > limits.size {
-		return errHeaderTooLarge
-	}
-
-	return nil
 }
 
 // serveStreaming serves requests with streamed bodies, which cannot be done inside the netpoller's
@@ -462,7 +437,7 @@ type requestBuffers struct {
 	body    []byte    // the request's body, if it is sent together with the header
 	pump    *bodyPump // nil unless the body is sent after the header
 
-	responseChunks, requestChunks chunkReader
+	responseChunks, requestChunks http1.ChunkReader
 }
 
 const (
@@ -473,14 +448,14 @@ const (
 )
 
 // hasWholeBody reports whether the input has all of the parsed request's body.
-func (b *requestBuffers) hasWholeBody() bool { return !b.req.chunked && b.req.length <= int64(b.w-b.r) }
+func (b *requestBuffers) hasWholeBody() bool { return !b.req.Chunked && b.req.Length <= int64(b.w-b.r) }
 
-func newRequestBuffers(limits *headerLimits) *requestBuffers {
+func newRequestBuffers(limits *http1.Limits) *requestBuffers {
 	bufs := &requestBuffers{
 		in: make([]byte, initialBufferSize), out: make([]byte, 0, initialBufferSize),
 		respIn: make([]byte, responseBufferSize), respOut: make([]byte, 0, responseBufferSize),
 	}
-	bufs.req.limits = limits
+	bufs.req.Limits = limits
 	return bufs
 }
 

@@ -10,6 +10,8 @@ import (
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
+
+	"orch/proxy/http1"
 )
 
 // This file decides which responses are compressed, and adjusts their headers.
@@ -20,7 +22,7 @@ const minCompressedLength = 1024
 // negotiateCompression adjusts a final response's header for a service with Compress. It returns
 // the encoder for the body, which the caller must release, or nil if the body stays as it is. length
 // is -1 if it is unknown. canStream is false for HTTP/1.0, which has no chunks.
-func (rs *requestState) negotiateCompression(req, resp *header, code int, length int64, canStream bool) *encoder {
+func (rs *requestState) negotiateCompression(req, resp *http1.Header, code int, length int64, canStream bool) *encoder {
 	if rs.inside { // between containers it would only cost CPU time
 		return nil
 	}
@@ -29,7 +31,7 @@ func (rs *requestState) negotiateCompression(req, resp *header, code int, length
 		if rs.service.effectiveHeader(resp, "Vary") != "" { // without one, the cache keeps its own
 			addVary(resp)
 		}
-		if strings.Contains(req.get("If-None-Match"), "W/"+resp.get("Etag")) {
+		if strings.Contains(req.Get("If-None-Match"), "W/"+resp.Get("Etag")) {
 			weakenETag(resp)
 		}
 		return nil
@@ -40,12 +42,12 @@ func (rs *requestState) negotiateCompression(req, resp *header, code int, length
 	}
 
 	addVary(resp) // also to a part, because caches combine it with the whole (RFC 9110, 15.3.7)
-	coding := preferredCoding(req.get("Accept-Encoding"))
+	coding := preferredCoding(req.Get("Accept-Encoding"))
 	if coding == "" || !canStream {
 		return nil
 	}
 
-	wantsWholeBody := code != http.StatusPartialContent && rs.method != http.MethodHead && req.get("Range") == ""
+	wantsWholeBody := code != http.StatusPartialContent && rs.method != http.MethodHead && req.Get("Range") == ""
 	if !wantsWholeBody {
 		return nil
 	}
@@ -65,24 +67,24 @@ func (rs *requestState) negotiateCompression(req, resp *header, code int, length
 }
 
 // isCompressible reports whether a body may be compressed or, for a 206, the whole that it is part of.
-func (s *service) isCompressible(resp *header, code int, length int64) bool {
+func (s *service) isCompressible(resp *http1.Header, code int, length int64) bool {
 	if code < http.StatusOK || code == http.StatusNoContent || code == http.StatusResetContent {
 		return false
 	}
 
 	partial := code == http.StatusPartialContent
 	tooShort := length >= 0 && length < minCompressedLength
-	if !partial && (tooShort || resp.get("Content-Range") != "") {
+	if !partial && (tooShort || resp.Get("Content-Range") != "") {
 		return false
 	}
 
-	if resp.get("Content-Encoding") != "" || s.overridesHeader([]byte("Content-Encoding")) {
+	if resp.Get("Content-Encoding") != "" || s.overridesHeader([]byte("Content-Encoding")) {
 		return false
 	}
 	if s.overridesHeader([]byte("Vary")) {
 		return false // a cache would serve the compressed body to every client
 	}
-	if hasToken(unsafeBytes(s.effectiveHeader(resp, "Cache-Control")), "no-transform") {
+	if http1.HasToken(unsafeBytes(s.effectiveHeader(resp, "Cache-Control")), "no-transform") {
 		return false
 	}
 
@@ -92,13 +94,13 @@ func (s *service) isCompressible(resp *header, code int, length int64) bool {
 }
 
 // effectiveHeader returns a response field as the client will get it.
-func (s *service) effectiveHeader(resp *header, name string) string {
+func (s *service) effectiveHeader(resp *http1.Header, name string) string {
 	for _, h := range s.Headers {
 		if strings.EqualFold(h.Name, name) {
 			return h.Value
 		}
 	}
-	return resp.get(name)
+	return resp.Get(name)
 }
 
 // isTextType reports whether a Content-Type is text, or compresses as well as text.
@@ -126,11 +128,11 @@ func preferredCoding(accept string) string {
 		name, parameter, _ := strings.Cut(item, ";")
 		name = strings.TrimSpace(name)
 		switch {
-		case equalFold(name, codingZstd):
+		case http1.EqualFold(name, codingZstd):
 			zstd = parseWeight(parameter)
-		case equalFold(name, codingGzip):
+		case http1.EqualFold(name, codingGzip):
 			gzip = parseWeight(parameter)
-		case equalFold(name, "identity"):
+		case http1.EqualFold(name, "identity"):
 			identity = parseWeight(parameter)
 		case name == "*":
 			other = parseWeight(parameter)
@@ -158,21 +160,21 @@ func parseWeight(parameter string) float64 {
 		return 1
 	}
 	name, value, _ := strings.Cut(parameter, "=")
-	if q, err := strconv.ParseFloat(value, 64); err == nil && equalFold(name, "q") && q >= 0 && q <= 1 {
+	if q, err := strconv.ParseFloat(value, 64); err == nil && http1.EqualFold(name, "q") && q >= 0 && q <= 1 {
 		return q
 	}
 	return 0
 }
 
-func addVary(resp *header) {
-	if vary := unsafeBytes(resp.get("Vary")); !hasToken(vary, "accept-encoding") && !hasToken(vary, "*") {
+func addVary(resp *http1.Header) {
+	if vary := unsafeBytes(resp.Get("Vary")); !http1.HasToken(vary, "accept-encoding") && !http1.HasToken(vary, "*") {
 		resp.Add("Vary", "Accept-Encoding")
 	}
 }
 
 // weakenETag marks an ETag as weak, because a strong one promises identical bytes.
-func weakenETag(resp *header) {
-	if tag := resp.get("Etag"); strings.HasPrefix(tag, `"`) {
+func weakenETag(resp *http1.Header) {
+	if tag := resp.Get("Etag"); strings.HasPrefix(tag, `"`) {
 		resp.Del("Etag")
 		resp.Add("ETag", "W/"+tag)
 	}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"orch/proxy/http1"
 )
 
 // Config configures a Proxy. Zero fields take their defaults.
@@ -117,19 +119,8 @@ type Config struct {
 	Dial func(ctx context.Context, d net.Dialer, network, addr string) (net.Conn, error)
 }
 
-// The defaults of MaxHeaderBytes, MaxHeaderFields and MaxTarget, and the fixed limits for upstream connections.
-const (
-	maxHeaderBytes      = 64 << 10 // size of a request or response header
-	maxHeaderFields     = 128      // fields in a request header
-	maxTargetBytes      = 16 << 10 // size of a request target
-	maxResponseFields   = 1024
-	upstreamIdleTimeout = 30 * time.Second
-)
-
-// headerLimits limits a header's size, its number of fields, and the request target's size.
-type headerLimits struct{ size, fields, target int }
-
-var defaultHeaderLimits = headerLimits{maxHeaderBytes, maxHeaderFields, maxTargetBytes}
+// upstreamIdleTimeout is how long a connection to a row is kept without a request.
+const upstreamIdleTimeout = 30 * time.Second
 
 func (c Config) withDefaults() Config {
 	duration := func(d *time.Duration, v time.Duration) {
@@ -163,9 +154,9 @@ func (c Config) withDefaults() Config {
 	duration(&c.MinBodyAfter, 30*time.Second)
 	number(&c.MaxInFlight, 1024)
 	number(&c.MaxQueue, 1024)
-	number(&c.MaxHeaderBytes, maxHeaderBytes)
-	number(&c.MaxHeaderFields, maxHeaderFields)
-	number(&c.MaxTarget, maxTargetBytes)
+	number(&c.MaxHeaderBytes, http1.MaxHeaderBytes)
+	number(&c.MaxHeaderFields, http1.MaxHeaderFields)
+	number(&c.MaxTarget, http1.MaxTargetBytes)
 	c.Redirects = cmp.Or(c.Redirects, RedirectAuto)
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

@@ -66,7 +66,7 @@ func acceptsHTML(method, accept string) bool {
 	return (method == http.MethodGet || method == http.MethodHead) && strings.Contains(accept, "text/html")
 }
 
-func (r *request) acceptsHTML() bool { return acceptsHTML(r.method, r.get("Accept")) }
+func (r *request) acceptsHTML() bool { return acceptsHTML(r.Method, r.Get("Accept")) }
 
 // content returns the response body and the header fields that describe it.
 func (r *localResponse) content(browser bool) (fields string, body []byte) {

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"net"
+
+	"orch/proxy/http1"
 )
 
 // This file has the reasons that an operator reads in 'orchctl requests'. Each names the rule or the setting.
@@ -48,16 +50,9 @@ func (r *localResponse) operatorReason() string {
 
 // The responses of a row that the proxy rejects.
 var (
-	errResponseNotHTTP   = badResponse("the response is not HTTP; for TLS or another protocol, set protocol: tcp")
-	errResponseHTTP2     = badResponse("the container responded in HTTP/2, as for gRPC; set protocol: http2")
-	errResponseLeftover  = badResponse("the container sent more than its previous response; try keep_alive: false")
-	errResponseStatus    = badResponse("the response's status line is not that of HTTP/1.0 or HTTP/1.1")
-	errResponseTooLarge  = badResponse("the response header has more than 64 KiB or 1,024 fields")
-	errResponseFraming   = badResponse("the response's Content-Length, Transfer-Encoding or Trailer is invalid or repeated")
-	errResponseTwoEnds   = badResponse("the response has both Content-Length and Transfer-Encoding")
-	errResponseConnField = badResponse("the response's Connection lists an essential header, or over 64 options")
-	errResponseChunk     = badResponse("the response has a malformed chunk")
-	errResponseUpgrade   = badResponse("the container switched to a protocol that the client had not asked for")
+	errResponseLeftover = badResponse("the container sent more than its previous response; try keep_alive: false")
+	errResponseChunk    = badResponse("the response has a malformed chunk")
+	errResponseUpgrade  = badResponse("the container switched to a protocol that the client had not asked for")
 )
 
 // badResponse returns errBadResponse with a reason.
@@ -155,11 +150,11 @@ func (c *clientConn) describeMalformed() RecordedRequest {
 	r := RecordedRequest{Service: c.listenerService}
 	line, fields, _ := bytes.Cut(input, []byte("\n"))
 	method, rest, _ := bytes.Cut(line, []byte(" "))
-	if !allInClass(method, isToken) || !bytes.HasPrefix(rest, []byte("/")) {
+	if !http1.IsToken(unsafeString(method)) || !bytes.HasPrefix(rest, []byte("/")) {
 		return r // it may be the end of a body, which is private
 	}
 
-	target, _, _ := bytes.Cut(withoutLineEnding(rest), []byte(" "))
+	target, _, _ := bytes.Cut(http1.WithoutLineEnding(rest), []byte(" "))
 	r.Method, r.Target = unsafeString(method), unsafeString(target)
 	r.Host = unsafeString(findHost(fields))
 
@@ -173,12 +168,12 @@ func (c *clientConn) describeMalformed() RecordedRequest {
 // findHost returns the first Host in the field lines of a header that may be malformed or incomplete.
 func findHost(fields []byte) []byte {
 	for line := range bytes.Lines(fields) {
-		line = withoutLineEnding(line)
+		line = http1.WithoutLineEnding(line)
 		if len(line) == 0 {
 			break
 		}
-		if name, value, _ := bytes.Cut(line, []byte(":")); equalFold(name, "host") {
-			return trimOWS(value)
+		if name, value, _ := bytes.Cut(line, []byte(":")); http1.EqualFold(name, "host") {
+			return http1.TrimOWS(value)
 		}
 	}
 	return nil

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"net"
 	"net/http"
+
+	"orch/proxy/http1"
 )
 
 // localResponse is a response that the proxy generates itself. It is usually an error, but can also
@@ -32,16 +34,10 @@ var (
 	errPlannedQueueFull  = &localResponse{status: http.StatusServiceUnavailable, message: "the container is starting and the queue is full; try again in a moment", limit: limitQueue}
 	errWaiterClosed      = &localResponse{status: http.StatusServiceUnavailable, message: errPlannedHold.message, limit: limitClientGone}
 	errTooManyConns      = &localResponse{status: http.StatusServiceUnavailable, message: "this node has too many connections; try again in a moment", limit: limitConns}
-	errConnectionHeader  = &localResponse{status: http.StatusBadRequest, message: "the Connection header lists a header that must not be dropped"}
 	errBadResponse       = &localResponse{status: http.StatusBadGateway, message: "the container sent an invalid HTTP response"}
 	errResponseTimeout   = &localResponse{status: http.StatusGatewayTimeout, message: "the container took too long to respond", limit: limitResponseTime}
 	errHeaderTimeout     = &localResponse{status: http.StatusRequestTimeout, message: "timed out reading the request header", limit: limitHeaderTime}
 	errBodyTimeout       = &localResponse{status: http.StatusRequestTimeout, message: "timed out reading the request body", limit: limitBodyTime}
-	errHeaderTooLarge    = &localResponse{status: http.StatusRequestHeaderFieldsTooLarge, message: "the request header is too large", limit: limitHeaderSize}
-	errTooManyFields     = &localResponse{status: http.StatusRequestHeaderFieldsTooLarge, message: "the request header has too many fields", limit: limitFields}
-	errTooManyOptions    = &localResponse{status: http.StatusBadRequest, message: "the Connection header lists too many options"}
-	errTargetTooLong     = &localResponse{status: http.StatusRequestURITooLong, message: "the request target is too long", limit: limitTarget}
-	errVersion           = &localResponse{status: http.StatusHTTPVersionNotSupported, message: "unsupported HTTP version: expected HTTP/1.1 or HTTP/1.0"}
 	errStreamReset       = &localResponse{status: http.StatusBadGateway, message: "the container reset the stream"}
 	errGRPCDeadline      = &localResponse{status: http.StatusGatewayTimeout, message: "the container canceled the request because its deadline expired"}
 	errResponseTruncated = &localResponse{status: http.StatusBadGateway, message: "the container closed the connection in the middle of its response"}
@@ -50,17 +46,6 @@ var (
 	errAlive             = &localResponse{status: http.StatusOK}
 	errNodeUnavailable   = &localResponse{status: http.StatusServiceUnavailable, message: "this node is not in a cluster or is about to leave; use another node"}
 	errTrace             = &localResponse{status: http.StatusNotImplemented, message: "TRACE is not supported by this node"}
-	errConnect           = &localResponse{status: http.StatusNotImplemented, message: "CONNECT is not supported"}
-	errExpect            = &localResponse{status: http.StatusExpectationFailed, message: "unsupported Expect header: expected 100-continue"}
-	errRequestLine       = &localResponse{status: http.StatusBadRequest, message: "the request line is malformed"}
-	errTarget            = &localResponse{status: http.StatusBadRequest, message: "the request target is malformed"}
-	errField             = &localResponse{status: http.StatusBadRequest, message: "a header field is malformed"}
-	errLineEnding        = &localResponse{status: http.StatusBadRequest, message: "a header line does not end with CRLF"}
-	errHost              = &localResponse{status: http.StatusBadRequest, message: "expected exactly one valid Host header that matches the request target"}
-	errContentLength     = &localResponse{status: http.StatusBadRequest, message: "Content-Length is malformed or has conflicting values"}
-	errBothLengths       = &localResponse{status: http.StatusBadRequest, message: "a request cannot have both Content-Length and Transfer-Encoding"}
-	errTransferEncoding  = &localResponse{status: http.StatusBadRequest, message: "unsupported Transfer-Encoding: expected a single chunked, and only in HTTP/1.1"}
-	errChunk             = &localResponse{status: http.StatusBadRequest, message: "the chunked body is malformed"}
 	errBodyTruncated     = &localResponse{status: http.StatusBadRequest, message: "the request body is incomplete"}
 )
 
@@ -104,7 +89,7 @@ var (
 		reason: "the client's upload was too slow (--min-body-rate)",
 	}
 	errHeaderTooLargeForRow = &localResponse{
-		status: errHeaderTooLarge.status, message: errHeaderTooLarge.message,
+		status: http1.ErrHeaderTooLarge.Status, message: http1.ErrHeaderTooLarge.Message,
 		reason: "the request header is larger than the container accepts over HTTP/2",
 	}
 	errHTTP2Upgrade = &localResponse{
@@ -133,16 +118,37 @@ var errClientClosedRequest = &localResponse{status: 499, message: errClientGone.
 // details to clients.
 func responseFor(err error) *localResponse {
 	var r *localResponse
+	var malformed *http1.Error
 	var timeout net.Error
 	switch {
 	case errors.As(err, &r):
 		return r
+	case errors.As(err, &malformed):
+		return responseForMalformed(malformed)
 	case errors.Is(err, errClientGone):
 		return errClientClosedRequest
 	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &timeout) && timeout.Timeout():
 		return errResponseTimeout
 	}
 	return errUnreachable
+}
+
+// parserLimits has the errors of the parser that mean a limit.
+var parserLimits = map[*http1.Error]limitKind{
+	http1.ErrHeaderTooLarge: limitHeaderSize, http1.ErrTooManyFields: limitFields, http1.ErrTargetTooLong: limitTarget,
+}
+
+// protocolHints says what to do about a row that uses another protocol.
+var protocolHints = map[*http1.Error]string{
+	http1.ErrResponseNotHTTP: "; for TLS or another protocol, set protocol: tcp",
+	http1.ErrResponseHTTP2:   "; set protocol: http2",
+}
+
+func responseForMalformed(e *http1.Error) *localResponse {
+	if e.Status == http.StatusBadGateway {
+		return badResponse(e.Message + protocolHints[e])
+	}
+	return &localResponse{status: e.Status, message: e.Message, limit: parserLimits[e]}
 }
 
 // body returns the plain-text or JSON body of the response.

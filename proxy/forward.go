@@ -7,6 +7,8 @@ import (
 	"io"
 	"os"
 	"time"
+
+	"orch/proxy/http1"
 )
 
 // frontEnd writes responses in the client's protocol.
@@ -39,7 +41,7 @@ func (c *clientConn) serveRequest() {
 
 	if !bufs.hasWholeBody() {
 		bufs.pump = newBodyPump(c)
-	} else if n := int(bufs.req.length); n > 0 {
+	} else if n := int(bufs.req.Length); n > 0 {
 		bufs.body = bufs.in[bufs.r : bufs.r+n]
 		bufs.r += n
 	}
@@ -55,7 +57,7 @@ func (c *clientConn) serveRequest() {
 func (c *clientConn) admitAndForward() (code int, err error) {
 	bufs, r := c.bufs, &c.bufs.req
 	state := &bufs.state
-	err = state.begin(c.proxy, c.listenerService, r.method, unsafeString(r.host), r.path, time.Now(), c.intercept())
+	err = state.begin(c.proxy, c.listenerService, r.Method, unsafeString(r.Host), r.Path, time.Now(), c.intercept())
 	state.client = c
 	if err != nil {
 		return 0, err
@@ -64,7 +66,7 @@ func (c *clientConn) admitAndForward() (code int, err error) {
 		return 0, err
 	}
 
-	r.stripLen = encodedPrefixLen(r.target, state.stripLen)
+	r.stripLen = encodedPrefixLen(r.Target, state.stripLen)
 	if pump := bufs.pump; pump != nil {
 		defer pump.releaseHeld()
 		if err := pump.begin(state); err != nil {
@@ -79,7 +81,7 @@ func (c *clientConn) finishRequest(code int) {
 	bufs, r := c.bufs, &c.bufs.req
 	bufs.state.releaseUpstream()
 	c.silentSince.Store(0)
-	c.proxy.recordRequest(&bufs.state, code, r.method, unsafeString(r.target), c.peer.ip, unsafeString(r.id))
+	c.proxy.recordRequest(&bufs.state, code, r.Method, unsafeString(r.Target), c.peer.ip, unsafeString(r.ID))
 
 	bufs.body, bufs.pump = nil, nil
 	if len(bufs.out) > maxPooledBuffer {
@@ -89,13 +91,13 @@ func (c *clientConn) finishRequest(code int) {
 
 // admit checks a request against its service's rules and limits.
 func (c *clientConn) admit() error {
-	if err := c.bufs.state.admit(c.ctx, &c.peer, &c.bufs.req.header, unsafeString(c.bufs.req.target)); err != nil {
+	if err := c.bufs.state.admit(c.ctx, &c.peer, &c.bufs.req.Header, unsafeString(c.bufs.req.Target)); err != nil {
 		return err
 	}
-	if maxBody := c.bufs.state.service.MaxBody; maxBody > 0 && c.bufs.req.length > maxBody {
+	if maxBody := c.bufs.state.service.MaxBody; maxBody > 0 && c.bufs.req.Length > maxBody {
 		return bodyTooLarge(maxBody)
 	}
-	return checkMaxForwards(c.bufs.req.method, c.bufs.req.maxForwards)
+	return checkMaxForwards(c.bufs.req.Method, c.bufs.req.MaxForwards)
 }
 
 // writeError writes the response for err, and returns its status code.
@@ -205,7 +207,7 @@ func (c *clientConn) attempt(u *upstream) attemptResult {
 
 // mayResend reports whether the request can go to a new connection after a kept one has failed with err.
 func (c *clientConn) mayResend(err error) bool {
-	return c.bufs.pump.isReplayable() && mayResendOnNewConn(c.bufs.req.method, err)
+	return c.bufs.pump.isReplayable() && mayResendOnNewConn(c.bufs.req.Method, err)
 }
 
 // prepareAttempt writes the request for u to bufs.out, and returns an idle connection for it, or nil. A request
@@ -216,20 +218,20 @@ func (c *clientConn) prepareAttempt(u *upstream) *upstreamConn {
 	keepsConns := bufs.state.service.keepsConns(u, now)
 
 	// Many servers send a body after HEAD, which may come late and be taken for the next response.
-	bufs.req.singleUse = !keepsConns || bufs.req.method == "HEAD"
+	bufs.req.singleUse = !keepsConns || bufs.req.Method == "HEAD"
 	bufs.out = append(bufs.req.append(bufs.out[:0], &c.peer), bufs.body...)
 	if !keepsConns {
 		return nil
 	}
 
-	recentOnly := !isIdempotent(bufs.req.method) || bufs.state.delivered
+	recentOnly := !isIdempotent(bufs.req.Method) || bufs.state.delivered
 	return u.idle.get(now, recentOnly)
 }
 
 // keepOrClose returns the connection of a complete response to the idle pool, or closes it.
 func (c *clientConn) keepOrClose(rc *upstreamConn, resp *response) {
-	rc.markIdle(c.proxy.clients.now.Load(), resp.keepAliveSeconds)
-	if rc.singleUse || !resp.reusable() || !rc.row.idle.put(rc) {
+	rc.markIdle(c.proxy.clients.now.Load(), resp.KeepAliveSeconds)
+	if rc.singleUse || !resp.Reusable() || !rc.row.idle.put(rc) {
 		rc.closeWithReset()
 	}
 }
@@ -258,7 +260,7 @@ func (c *clientConn) forward(rc *upstreamConn) (result attemptResult, noResponse
 	}
 
 	bufs.respW = n
-	if err == nil && !rc.fresh && checkResponseStart(bytes.TrimLeft(bufs.respIn[:n], "\r\n")) != nil {
+	if err == nil && !rc.fresh && http1.CheckResponseStart(bytes.TrimLeft(bufs.respIn[:n], "\r\n")) != nil {
 		err = errResponseLeftover // it belongs to the previous response, so this request may still be resent
 	}
 

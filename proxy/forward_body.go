@@ -4,6 +4,8 @@ import (
 	"errors"
 	"io"
 	"time"
+
+	"orch/proxy/http1"
 )
 
 // bodyPump streams a request body upstream while the response is read. A row may respond before it
@@ -23,8 +25,8 @@ type bodyPump struct {
 const copySize = 32 << 10 // size of a body copy buffer
 
 func newBodyPump(c *clientConn) *bodyPump {
-	c.bufs.requestChunks.reset()
-	return &bodyPump{requestBody: requestBody{c: c, length: c.bufs.req.length, limits: c.clientLimits()}}
+	c.bufs.requestChunks.Reset()
+	return &bodyPump{requestBody: requestBody{c: c, length: c.bufs.req.Length, limits: c.clientLimits()}}
 }
 
 // begin is called when the request has been admitted.
@@ -49,7 +51,7 @@ func (p *bodyPump) sentAll() bool { return p == nil || (p.err == nil && !p.stopp
 func (p *bodyPump) start(rc *upstreamConn) {
 	c := p.c
 	p.rowTimeout = c.proxy.cfg.BodyTimeout
-	if rc.stream != nil && isGRPCType(c.bufs.req.get("Content-Type")) { // a stream of messages is no upload
+	if rc.stream != nil && isGRPCType(c.bufs.req.Get("Content-Type")) { // a stream of messages is no upload
 		p.maxBody, p.rowTimeout = 0, c.proxy.cfg.ResponseIdleTimeout
 		if !c.peer.inside {
 			p.limits = &c.proxy.grpcCfg
@@ -207,10 +209,10 @@ func (p *bodyPump) sendBody() error {
 
 // send writes body data upstream, and the end of the body if it is last.
 func (p *bodyPump) send(data []byte, last bool) error {
-	if p.c.bufs.req.chunked && p.rc.stream == nil {
-		p.chunk = appendChunk(p.chunk[:0], data)
+	if p.c.bufs.req.Chunked && p.rc.stream == nil {
+		p.chunk = http1.AppendChunk(p.chunk[:0], data)
 		if last {
-			p.chunk = appendLastChunk(p.chunk, p.trailers)
+			p.chunk = http1.AppendLastChunk(p.chunk, p.trailers)
 		}
 		data = p.chunk
 	}

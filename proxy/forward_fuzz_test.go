@@ -13,6 +13,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"orch/proxy/http1"
 )
 
 // recordingRow records the complete requests that it receives, as net/http parses them, and any
@@ -72,7 +74,7 @@ func (r *recordingRow) serve(c net.Conn) {
 func comparableFields(r *http.Request) string {
 	var out []string
 	for name, values := range r.Header {
-		if id := classifyField([]byte(name)); (id != fieldOther && id != fieldDate) || name == "User-Agent" {
+		if id := http1.ClassifyField([]byte(name)); (id != http1.FieldOther && id != http1.FieldDate) || name == "User-Agent" {
 			continue
 		}
 		out = append(out, name+": "+strings.Join(values, " | "))
@@ -109,7 +111,7 @@ func newProxyPair(f testing.TB) *proxyPair {
 	}
 
 	transport := &http.Transport{DisableCompression: true}
-	server := &http.Server{Handler: referenceProxy(p.Proxy, rows[1].Addr, transport), MaxHeaderBytes: maxHeaderBytes}
+	server := &http.Server{Handler: referenceProxy(p.Proxy, rows[1].Addr, transport), MaxHeaderBytes: http1.MaxHeaderBytes}
 	var serving sync.WaitGroup
 	serving.Go(func() { server.Serve(pair.reference) })
 	f.Cleanup(func() {
@@ -226,7 +228,7 @@ func FuzzExchange(f *testing.F) {
 	}
 	pair := newProxyPair(f)
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if len(b) < maxHeaderBytes/2 {
+		if len(b) < http1.MaxHeaderBytes/2 {
 			pair.requireSame(t, b)
 		}
 	})

@@ -4,6 +4,8 @@ import (
 	"net/netip"
 	"strings"
 	"sync/atomic"
+
+	"orch/proxy/http1"
 )
 
 // This file tells a container who its client is.
@@ -39,13 +41,13 @@ func (p *peerInfo) isTrustedProxy() bool { return p.trustedProxies != nil }
 
 // clientAddr returns the last address in the chain of proxies that is not a trusted one. Entries
 // before it come from the client itself. The result is invalid if that entry is not an address.
-func (p *peerInfo) clientAddr(h *header) netip.Addr {
+func (p *peerInfo) clientAddr(h *http1.Header) netip.Addr {
 	addr := p.addr
 	if !p.isTrustedProxy() {
 		return addr
 	}
 
-	for chain := h.get("X-Forwarded-For"); chain != "" && anyContains(p.trustedProxies, addr); {
+	for chain := h.Get("X-Forwarded-For"); chain != "" && anyContains(p.trustedProxies, addr); {
 		comma := strings.LastIndexByte(chain, ',')
 		addr, chain = parseForwardedAddr(strings.TrimSpace(chain[comma+1:])), chain[:max(comma, 0)]
 	}
@@ -75,9 +77,6 @@ func forwardedFor(peer netip.Addr) string {
 	return `for="[` + peer.String() + `]"`
 }
 
-// isForwarding reports whether the field describes the original client or request.
-func (id fieldID) isForwarding() bool { return id >= fieldForwarded && id <= fieldProxyInfo }
-
 // appendForwarding appends all forwarding headers of the request to send upstream.
 func (r *request) appendForwarding(b []byte, peer *peerInfo) []byte {
 	if peer.isTrustedCaller() {
@@ -94,15 +93,15 @@ func (r *request) appendForwarding(b []byte, peer *peerInfo) []byte {
 
 	b = r.appendForwardedFor(b, peer)
 	if !sent.proto {
-		b = appendField(b, "X-Forwarded-Proto", unsafeBytes(peer.scheme))
+		b = http1.AppendField(b, "X-Forwarded-Proto", unsafeBytes(peer.scheme))
 	}
-	if !sent.host && len(r.host) > 0 {
-		b = appendField(b, "X-Forwarded-Host", r.host)
+	if !sent.host && len(r.Host) > 0 {
+		b = http1.AppendField(b, "X-Forwarded-Host", r.Host)
 	}
 
 	// If a proxy names another host, the port in Host is only that of its own connection.
-	if port := portOfHost(r.host); len(port) > 0 && !sent.port && !sent.host {
-		b = appendField(b, "X-Forwarded-Port", port)
+	if port := portOfHost(r.Host); len(port) > 0 && !sent.port && !sent.host {
+		b = http1.AppendField(b, "X-Forwarded-Port", port)
 	}
 	if !sent.realIP {
 		b = r.appendRealIP(b, peer)
@@ -113,9 +112,9 @@ func (r *request) appendForwarding(b []byte, peer *peerInfo) []byte {
 
 // appendCallerForwarding appends the request's forwarding headers unchanged.
 func (r *request) appendCallerForwarding(b []byte) []byte {
-	for i := range r.fields {
-		if f := &r.fields[i]; f.id.isForwarding() && !f.drop {
-			b = f.append(b)
+	for i := range r.Fields {
+		if f := &r.Fields[i]; f.ID.IsForwarding() && !f.Drop {
+			b = f.Append(b)
 		}
 	}
 	return b
@@ -126,20 +125,20 @@ type sentForwarding struct{ proto, host, port, realIP bool }
 
 // appendProxyForwarding appends a trusted proxy's forwarding headers, except X-Forwarded-For.
 func (r *request) appendProxyForwarding(b []byte) (_ []byte, sent sentForwarding) {
-	for i := range r.fields {
-		f := &r.fields[i]
-		if !f.id.isForwarding() || f.id == fieldForwardedFor || f.drop {
+	for i := range r.Fields {
+		f := &r.Fields[i]
+		if !f.ID.IsForwarding() || f.ID == http1.FieldForwardedFor || f.Drop {
 			continue
 		}
-		if (f.id == fieldForwardedProto && sent.proto) || (f.id == fieldForwardedHost && sent.host) {
+		if (f.ID == http1.FieldForwardedProto && sent.proto) || (f.ID == http1.FieldForwardedHost && sent.host) {
 			continue
 		}
 
-		b = f.append(b)
-		sent.proto = sent.proto || f.id == fieldForwardedProto
-		sent.host = sent.host || f.id == fieldForwardedHost
-		sent.port = sent.port || f.is("X-Forwarded-Port")
-		sent.realIP = sent.realIP || f.is("X-Real-IP")
+		b = f.Append(b)
+		sent.proto = sent.proto || f.ID == http1.FieldForwardedProto
+		sent.host = sent.host || f.ID == http1.FieldForwardedHost
+		sent.port = sent.port || f.Is("X-Forwarded-Port")
+		sent.realIP = sent.realIP || f.Is("X-Real-IP")
 	}
 	return b, sent
 }
@@ -148,9 +147,9 @@ func (r *request) appendProxyForwarding(b []byte) (_ []byte, sent sentForwarding
 func (r *request) appendForwardedFor(b []byte, peer *peerInfo) []byte {
 	b = append(b, "X-Forwarded-For: "...)
 	if peer.isTrustedProxy() {
-		for i := range r.fields {
-			if f := &r.fields[i]; f.id == fieldForwardedFor && !f.drop && len(f.value) > 0 {
-				b = append(b, f.value...)
+		for i := range r.Fields {
+			if f := &r.Fields[i]; f.ID == http1.FieldForwardedFor && !f.Drop && len(f.Value) > 0 {
+				b = append(b, f.Value...)
 				b = append(b, ", "...)
 			}
 		}
@@ -163,10 +162,10 @@ func (r *request) appendForwardedFor(b []byte, peer *peerInfo) []byte {
 // appendRealIP appends X-Real-IP, with the address that the access rules use.
 func (r *request) appendRealIP(b []byte, peer *peerInfo) []byte {
 	if !peer.isTrustedProxy() {
-		return appendField(b, "X-Real-IP", unsafeBytes(peer.ip))
+		return http1.AppendField(b, "X-Real-IP", unsafeBytes(peer.ip))
 	}
 
-	client := peer.clientAddr(&r.header).WithZone("")
+	client := peer.clientAddr(&r.Header).WithZone("")
 	if !client.IsValid() {
 		return b
 	}
@@ -181,9 +180,9 @@ func (r *request) appendForwarded(b []byte, peer *peerInfo) []byte {
 	b = append(b, "Forwarded: "...)
 	b = append(b, peer.forwarded...)
 
-	if len(r.host) > 0 {
+	if len(r.Host) > 0 {
 		b = append(b, `;host="`...)
-		b = append(b, r.host...)
+		b = append(b, r.Host...)
 		b = append(b, '"')
 	}
 

@@ -14,6 +14,8 @@ import (
 	"testing"
 
 	"golang.org/x/net/http/httpguts"
+
+	"orch/proxy/http1"
 )
 
 // forwardingRE matches the CGI variables from which applications learn about their clients and proxies.
@@ -176,7 +178,7 @@ func FuzzForgedForwarding(f *testing.F) {
 	entries := startVisitorEntries(f)
 
 	f.Fuzz(func(t *testing.T, name, other, connection string) {
-		if !httpguts.ValidHeaderFieldName(name) || equalFold(name, "via") || equalFold(other, "via") {
+		if !httpguts.ValidHeaderFieldName(name) || http1.EqualFold(name, "via") || http1.EqualFold(other, "via") {
 			return // Via passes, as through nginx
 		}
 

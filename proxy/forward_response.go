@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"errors"
 	"net"
+
+	"orch/proxy/http1"
 )
 
 // readResponseHeader reads and parses the next response header.
@@ -16,19 +18,21 @@ func (c *clientConn) readResponseHeader(rc *upstreamConn) error {
 		}
 
 		buffered := bufs.respIn[bufs.respR:bufs.respW]
-		if err := checkResponseStart(buffered); err != nil {
-			return err
+		if err := http1.CheckResponseStart(buffered); err != nil {
+			return responseFor(err)
 		}
 
-		end, next := scanResponseHeader(buffered, scan)
-		if end > maxHeaderBytes || (end == 0 && len(buffered) > maxHeaderBytes) {
-			return errResponseTooLarge
+		end, next := http1.ScanResponseHeader(buffered, scan)
+		if end > http1.MaxHeaderBytes || (end == 0 && len(buffered) > http1.MaxHeaderBytes) {
+			return responseFor(http1.ErrResponseTooLarge)
 		}
 		if end > 0 {
 			bufs.respR += end
-			err := bufs.resp.parse(buffered[:end])
-			rc.singleUse = rc.singleUse || bufs.resp.connClose // an interim response counts too
-			return err
+			if err := bufs.resp.parse(buffered[:end]); err != nil {
+				return responseFor(err)
+			}
+			rc.singleUse = rc.singleUse || bufs.resp.ConnClose // an interim response counts too
+			return nil
 		}
 
 		scan = next
@@ -75,11 +79,11 @@ func (c *clientConn) handleResponse(rc *upstreamConn) attemptResult {
 	}
 
 	c.headerWait.end()
-	if resp.code == 101 {
-		if !bufs.req.wantsUpgrade() || !bytes.EqualFold(resp.protocol, bufs.req.protocol) || !resp.connUpgrade {
+	if resp.Code == 101 {
+		if !bufs.req.wantsUpgrade() || !bytes.EqualFold(resp.Protocol, bufs.req.Protocol) || !resp.ConnUpgrade {
 			return c.abortAttempt(rc, errResponseUpgrade)
 		}
-		state.countResponse(rc.row, resp.code)
+		state.countResponse(rc.row, resp.Code)
 		if err := state.beginStream(); err != nil {
 			return c.abortAttempt(rc, err)
 		}
@@ -89,9 +93,9 @@ func (c *clientConn) handleResponse(rc *upstreamConn) attemptResult {
 	c.dropExcess(rc)
 	rc = c.retryMissingAsset(rc)
 
-	state.countResponse(rc.row, resp.code)
-	if resp.code >= 500 {
-		retry, err := state.afterServerError(c.ctx, resp.code, rc.row, bufs.pump == nil, bufs.req.acceptsHTML())
+	state.countResponse(rc.row, resp.Code)
+	if resp.Code >= 500 {
+		retry, err := state.afterServerError(c.ctx, resp.Code, rc.row, bufs.pump == nil, bufs.req.acceptsHTML())
 		if err != nil {
 			return c.abortAttempt(rc, err)
 		}
@@ -104,14 +108,14 @@ func (c *clientConn) handleResponse(rc *upstreamConn) attemptResult {
 	if err := bufs.checkBodyStart(); err != nil {
 		return c.abortAttempt(rc, err)
 	}
-	if resp.bodyLength(bufs.req.method) < 0 && isEventStream(resp.get("Content-Type")) {
+	if resp.BodyLength(bufs.req.Method) < 0 && isEventStream(resp.Get("Content-Type")) {
 		if err := state.beginStream(); err != nil {
 			return c.abortAttempt(rc, err)
 		}
 	}
 
 	c.relayResponse(rc)
-	return attemptResult{code: resp.code, sent: sentMaybe, responded: true}
+	return attemptResult{code: resp.Code, sent: sentMaybe, responded: true}
 }
 
 // readFinalHeader passes interim responses on until it has parsed a final one, or 101.
@@ -121,10 +125,10 @@ func (c *clientConn) readFinalHeader(rc *upstreamConn) error {
 		if err := c.readResponseHeader(rc); err != nil {
 			return err
 		}
-		if resp.code >= 200 || resp.code == 101 {
+		if resp.Code >= 200 || resp.Code == 101 {
 			return nil
 		}
-		if r.minor == 1 && (resp.code != 100 || r.expect) && c.frontEnd().writeInterim() != nil {
+		if r.Minor == 1 && (resp.Code != 100 || r.Expect) && c.frontEnd().writeInterim() != nil {
 			return errClientGone
 		}
 	}
@@ -133,7 +137,7 @@ func (c *clientConn) readFinalHeader(rc *upstreamConn) error {
 // dropExcess discards what the row has sent beyond the end of a response of known length.
 func (c *clientConn) dropExcess(rc *upstreamConn) {
 	bufs := c.bufs
-	declared := bufs.resp.bodyLength(bufs.req.method)
+	declared := bufs.resp.BodyLength(bufs.req.Method)
 	if declared >= 0 && int64(bufs.respW-bufs.respR) > declared {
 		bufs.respW = bufs.respR + int(declared)
 		c.noteStrayBytes(rc)
@@ -163,7 +167,7 @@ func (c *clientConn) relayResponse(rc *upstreamConn) {
 
 	c.offerSpooling(rc)
 	c.awaitClient()
-	bufs.responseChunks.resetForResponse()
+	bufs.responseChunks.ResetForResponse()
 	err := c.frontEnd().writeResponse(rc, e)
 	bufs.state.servedBy = rc.row
 
@@ -191,8 +195,8 @@ func (c *clientConn) releaseConn(rc *upstreamConn, complete bool) {
 	if bufs.respR < bufs.respW {
 		c.noteStrayBytes(rc)
 	}
-	endedAtEOF := bufs.resp.endsAtEOF() && !bufs.resp.hasNoBody(bufs.req.method)
-	rc.singleUse = rc.singleUse || endedAtEOF || bufs.responseChunks.malformed
+	endedAtEOF := bufs.resp.EndsAtEOF() && !bufs.resp.HasNoBody(bufs.req.Method)
+	rc.singleUse = rc.singleUse || endedAtEOF || bufs.responseChunks.Malformed
 	c.keepOrClose(rc, &bufs.resp)
 }
 

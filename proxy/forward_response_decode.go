@@ -3,6 +3,8 @@ package proxy
 import (
 	"errors"
 	"io"
+
+	"orch/proxy/http1"
 )
 
 // This file copies a response body without its framing. Only a body of known length for an HTTP/1 client
@@ -19,21 +21,21 @@ func (b *requestBuffers) negotiateCompression() *encoder {
 	if !b.state.service.Compress {
 		return nil
 	}
-	e := b.state.negotiateCompression(&b.req.header, &b.resp.header, b.resp.code, b.resp.length, b.req.minor == 1)
+	e := b.state.negotiateCompression(&b.req.Header, &b.resp.Header, b.resp.Code, b.resp.Length, b.req.Minor == 1)
 	b.resp.compressed = e != nil
 	return e
 }
 
 // checkBodyStart rejects malformed chunks that have arrived with the header, while the client can still get an error.
 func (b *requestBuffers) checkBodyStart() error {
-	if !b.resp.chunked || b.resp.hasNoBody(b.req.method) {
+	if !b.resp.Chunked || b.resp.HasNoBody(b.req.Method) {
 		return nil
 	}
 
-	var chunks chunkReader
-	chunks.resetForResponse()
+	var chunks http1.ChunkReader
+	chunks.ResetForResponse()
 	for rest := b.respIn[b.respR:b.respW]; ; {
-		_, n, done, err := chunks.next(rest)
+		_, n, done, err := chunks.Next(rest)
 		if err != nil {
 			return errResponseChunk
 		}
@@ -47,7 +49,7 @@ func (b *requestBuffers) checkBodyStart() error {
 // readTrailers returns the field lines that follow a response body, which must have been copied.
 func (c *clientConn) readTrailers(rc *upstreamConn) ([]byte, error) {
 	if rc.stream == nil {
-		return c.bufs.responseChunks.trailers, nil
+		return c.bufs.responseChunks.Trailers, nil
 	}
 
 	c.awaitUpstream()
@@ -60,7 +62,7 @@ func (c *clientConn) readTrailers(rc *upstreamConn) ([]byte, error) {
 // waits for the upstream, but not at the end.
 func (c *clientConn) copyDecoded(rc *upstreamConn, w bodyWriter, e *encoder) error {
 	bufs := c.bufs
-	to, left := io.Writer(w), bufs.resp.length
+	to, left := io.Writer(w), bufs.resp.Length
 	if e != nil {
 		e.Reset(w)
 		to = e
@@ -85,7 +87,7 @@ func (c *clientConn) copyDecoded(rc *upstreamConn, w bodyWriter, e *encoder) err
 		}
 
 		c.makeReadSpace()
-		if err := c.readMore(rc); errors.Is(err, io.EOF) && bufs.resp.endsAtEOF() {
+		if err := c.readMore(rc); errors.Is(err, io.EOF) && bufs.resp.EndsAtEOF() {
 			break
 		} else if err != nil {
 			return c.upstreamError(err)
@@ -104,11 +106,11 @@ func (c *clientConn) copyDecoded(rc *upstreamConn, w bodyWriter, e *encoder) err
 func (b *requestBuffers) decodeBuffered(w io.Writer, left *int64) (done bool, err error) {
 	for b.respR < b.respW && !done {
 		data, n := b.respIn[b.respR:b.respW], b.respW-b.respR
-		if b.resp.chunked {
-			if data, n, done, err = b.responseChunks.next(data); err != nil {
+		if b.resp.Chunked {
+			if data, n, done, err = b.responseChunks.Next(data); err != nil {
 				return false, errResponseChunk
 			}
-		} else if b.resp.length >= 0 {
+		} else if b.resp.Length >= 0 {
 			n = int(min(int64(n), *left)) // any excess stays in the buffer, so the connection is not reused
 			data = data[:n]
 			*left -= int64(n)

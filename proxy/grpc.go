@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"google.golang.org/grpc/codes"
+
+	"orch/proxy/http1"
 )
 
 // isGRPCType reports whether a Content-Type is that of gRPC itself, and not of gRPC-Web.
@@ -46,6 +48,6 @@ func (r *localResponse) appendGRPCStatus(b []byte) []byte {
 	if r.location != "" { // gRPC clients do not follow redirects
 		message = "redirected to " + r.location
 	}
-	message = strings.ReplaceAll(message, "%", "%25")
-	return fmt.Appendf(b, "Grpc-Status: %d\r\nGrpc-Message: %s\r\n", r.grpcCode(), replaceControls([]byte(message)))
+	escaped := http1.ReplaceControls([]byte(strings.ReplaceAll(message, "%", "%25")))
+	return fmt.Appendf(b, "Grpc-Status: %d\r\nGrpc-Message: %s\r\n", r.grpcCode(), escaped)
 }

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"orch/proxy/http1"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -86,7 +87,7 @@ func TestHarmProxyRefusesBeforeBody(t *testing.T) {
 
 // TestHarmBodySizes covers the sizes at which a body moves to another place.
 func TestHarmBodySizes(t *testing.T) {
-	edges := []int64{1, maxInlineBody, copySize - maxTrailer, copySize, maxSpooledMemory, maxSpooledMemory + diskStep}
+	edges := []int64{1, maxInlineBody, copySize - http1.MaxTrailer, copySize, maxSpooledMemory, maxSpooledMemory + diskStep}
 	harmForEachWithTLS(t, func(t *testing.T, h harmSetup) {
 		c := h.serve(t, harmApp)
 		c.transport.ExpectContinueTimeout = testTimeout

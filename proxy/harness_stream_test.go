@@ -5,6 +5,8 @@ import (
 	"net/http/httptest"
 	"net/netip"
 	"time"
+
+	"orch/proxy/http1"
 )
 
 // streamRecorder is the streamWriter of a request that is served without a connection.
@@ -32,8 +34,8 @@ func serveInMemory(p *Proxy, r *http.Request) (w *httptest.ResponseRecorder) {
 }
 
 // headerOf returns fields in the parser's form.
-func headerOf(fields http.Header) *header {
-	h := &header{}
+func headerOf(fields http.Header) *http1.Header {
+	h := &http1.Header{}
 	for name, values := range fields {
 		for _, value := range values {
 			h.Add(name, value)

@@ -3,6 +3,8 @@ package proxy
 import (
 	"io"
 	"net/http"
+
+	"orch/proxy/http1"
 )
 
 // http1Client is the frontEnd of an HTTP/1 client, and its bodyWriter.
@@ -17,12 +19,12 @@ func (c http1Client) writeInterim() error {
 func (c http1Client) writeResponse(rc *upstreamConn, e *encoder) (err error) {
 	bufs, r := c.bufs, &c.bufs.req
 	after := thenKeepOpen
-	if !r.keepAlive() || c.draining() || !bufs.pump.fullyRead() || c.closeEndsBody() {
+	if !r.KeepAlive() || c.draining() || !bufs.pump.fullyRead() || c.closeEndsBody() {
 		after = thenClose
 	}
 	bufs.respOut = bufs.resp.append(bufs.respOut[:0], r, &bufs.state, after)
 
-	if length := bufs.resp.bodyLength(r.method); length == 0 || (length > 0 && e == nil) {
+	if length := bufs.resp.BodyLength(r.Method); length == 0 || (length > 0 && e == nil) {
 		c.lastWrite = after == thenClose && length == int64(bufs.respW-bufs.respR)
 		err = c.copyFixedLength(rc, length)
 		if err == nil && rc.stream != nil {
@@ -43,11 +45,11 @@ func (c http1Client) writeResponse(rc *upstreamConn, e *encoder) (err error) {
 
 // closeEndsBody reports whether the parsed response has no length for a client that knows no chunks.
 func (c http1Client) closeEndsBody() bool {
-	return c.bufs.req.minor == 0 && c.bufs.resp.bodyLength(c.bufs.req.method) < 0
+	return c.bufs.req.Minor == 0 && c.bufs.resp.BodyLength(c.bufs.req.Method) < 0
 }
 
 // clientMaySendMore reports whether the client expects to send another request, or has begun to.
-func (b *requestBuffers) clientMaySendMore() bool { return b.req.keepAlive() || b.r < b.w }
+func (b *requestBuffers) clientMaySendMore() bool { return b.req.KeepAlive() || b.r < b.w }
 
 func (c http1Client) cutResponse(error) {
 	c.closing = true
@@ -57,7 +59,7 @@ func (c http1Client) cutResponse(error) {
 func (c http1Client) writeLocal(r *localResponse) {
 	bufs := c.bufs
 	bodyUnread := !bufs.pump.fullyRead()
-	if bodyUnread || !bufs.req.keepAlive() || c.draining() || c.timedOut() {
+	if bodyUnread || !bufs.req.KeepAlive() || c.draining() || c.timedOut() {
 		c.closing = true
 		c.finalResponse = r.append(nil, &bufs.req, thenClose)
 		// Do not wait for the rest of a body that is malformed or too slow.
@@ -150,8 +152,8 @@ func (c http1Client) copyAsChunks(rc *upstreamConn, e *encoder) error {
 	if !bufs.req.acceptsTrailers() {
 		trailers = nil
 	}
-	if bufs.req.minor == 1 {
-		bufs.respOut = appendLastChunk(bufs.respOut, trailers)
+	if bufs.req.Minor == 1 {
+		bufs.respOut = http1.AppendLastChunk(bufs.respOut, trailers)
 	}
 	return c.Flush()
 }
@@ -170,10 +172,10 @@ func (c http1Client) Write(b []byte) (int, error) {
 		}
 
 		data := b[i:min(len(b), i+maxWrittenChunk)]
-		if bufs.req.minor == 0 {
+		if bufs.req.Minor == 0 {
 			bufs.respOut = append(bufs.respOut, data...)
 		} else {
-			bufs.respOut = appendChunk(bufs.respOut, data)
+			bufs.respOut = http1.AppendChunk(bufs.respOut, data)
 		}
 	}
 	return len(b), nil

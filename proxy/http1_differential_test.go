@@ -16,6 +16,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"orch/proxy/http1"
 )
 
 // These tests compare orch with net/http in both directions. Input that one accepts and
@@ -85,7 +87,7 @@ var errIncompleteHeader = errors.New("the header is incomplete")
 
 // parseOrch parses a request header as orch does.
 func parseOrch(p *Proxy, b []byte) (end int, msg parsedMessage, err error) {
-	if end, _, err = scanHeader(b, 0); err == nil && end == 0 {
+	if end, _, err = http1.ScanHeader(b, 0); err == nil && end == 0 {
 		err = errIncompleteHeader
 	}
 	var r request
@@ -96,16 +98,16 @@ func parseOrch(p *Proxy, b []byte) (end int, msg parsedMessage, err error) {
 		return 0, msg, err
 	}
 	var t requestState
-	if err := t.begin(p, "", r.method, unsafeString(r.host), r.path, time.Now(), nil); err != nil {
+	if err := t.begin(p, "", r.Method, unsafeString(r.Host), r.Path, time.Now(), nil); err != nil {
 		return 0, msg, err
 	}
-	length := max(r.length, 0)
-	if r.chunked {
+	length := max(r.Length, 0)
+	if r.Chunked {
 		length = -1
 	}
 	return end, parsedMessage{
-		method: r.method, target: string(r.target), path: r.path, host: string(r.host), length: length,
-		chunked: r.chunked, expect: r.expect && !r.hasNoBody(),
+		method: r.Method, target: string(r.Target), path: r.Path, host: string(r.Host), length: length,
+		chunked: r.Chunked, expect: r.Expect && !r.HasNoBody(),
 	}, nil
 }
 
@@ -159,7 +161,7 @@ func compareResponse(b []byte) *comparison {
 	v := &comparison{in: b}
 	var end int
 	var a response
-	if end, _ = scanResponseHeader(b, 0); end == 0 {
+	if end, _ = http1.ScanResponseHeader(b, 0); end == 0 {
 		v.orchErr = errIncompleteHeader
 	}
 	if v.orchErr == nil {
@@ -167,9 +169,9 @@ func compareResponse(b []byte) *comparison {
 		v.orchErr = a.parse(v.in)
 	}
 	if v.orchErr == nil {
-		v.orch = parsedMessage{code: a.code, length: a.length, chunked: a.chunked}
-		if a.hasNoBody(http.MethodGet) {
-			v.orch = parsedMessage{code: a.code}
+		v.orch = parsedMessage{code: a.Code, length: a.Length, chunked: a.Chunked}
+		if a.HasNoBody(http.MethodGet) {
+			v.orch = parsedMessage{code: a.Code}
 		}
 	}
 	got, err := http.ReadResponse(bufio.NewReader(bytes.NewReader(v.in)), &http.Request{Method: http.MethodGet})
@@ -288,22 +290,22 @@ func (d *knownDifference) appliesTo(kind differenceKind) bool {
 const requestTail = " HTTP/1.1\r\nHost: h\r\n\r\n"
 
 var knownDifferences = []knownDifference{
-	{kindRequest, "bare LF line ending", orchRejects, "GET / HTTP/1.1\nHost: h\n\n", rejectedByOrch(errLineEnding), nil},
+	{kindRequest, "bare LF line ending", orchRejects, "GET / HTTP/1.1\nHost: h\n\n", rejectedByOrch(http1.ErrLineEnding), nil},
 	{kindRequest, "obsolete line folding", orchRejects, "GET / HTTP/1.1\r\nHost: h\r\nX: a\r\n b\r\n\r\n", rejectedByOrch(nil, `\n[ \t]`), nil},
-	{kindRequest, "both Content-Length and Transfer-Encoding", orchRejects, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByOrch(errBothLengths), nil},
-	{kindRequest, "chunked encoding in HTTP/1.0", orchRejects, "POST / HTTP/1.0\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByOrch(errTransferEncoding, `HTTP/1\.0\r\n`), nil},
-	{kindRequest, "Content-Length with more than 18 digits", orchRejects, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 0000000000000000005\r\n\r\n", rejectedByOrch(errContentLength, `(?i)\ncontent-length:[ \t]*[0-9]{19,}`), nil},
-	{kindRequest, "version other than 1.0 and 1.1", orchRejects, "GET / HTTP/1.2\r\nHost: h\r\n\r\n", rejectedByOrch(errVersion, ` HTTP/1\.[2-9]\r\n`), nil},
-	{kindRequest, "fragment in the target", orchRejects, "GET /a#b" + requestTail, rejectedByOrch(errTarget, `^\S+ \S*#`), nil},
+	{kindRequest, "both Content-Length and Transfer-Encoding", orchRejects, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByOrch(http1.ErrBothLengths), nil},
+	{kindRequest, "chunked encoding in HTTP/1.0", orchRejects, "POST / HTTP/1.0\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByOrch(http1.ErrTransferEncoding, `HTTP/1\.0\r\n`), nil},
+	{kindRequest, "Content-Length with more than 18 digits", orchRejects, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 0000000000000000005\r\n\r\n", rejectedByOrch(http1.ErrContentLength, `(?i)\ncontent-length:[ \t]*[0-9]{19,}`), nil},
+	{kindRequest, "version other than 1.0 and 1.1", orchRejects, "GET / HTTP/1.2\r\nHost: h\r\n\r\n", rejectedByOrch(http1.ErrVersion, ` HTTP/1\.[2-9]\r\n`), nil},
+	{kindRequest, "fragment in the target", orchRejects, "GET /a#b" + requestTail, rejectedByOrch(http1.ErrTarget, `^\S+ \S*#`), nil},
 	{kindRequest, "non-ASCII bytes in the query", bothAccept, "GET /?\xc3\xa9" + requestTail, nil, normalizeNonASCII},
-	{kindRequest, "target with another scheme", orchRejects, "GET ftp://h/" + requestTail, rejectedByOrch(errTarget, `^\S+ [A-Za-z][A-Za-z0-9+.-]*:`), nil},
-	{kindRequest, "absolute target with a query and no path", orchRejects, "GET http://h?x" + requestTail, rejectedByOrch(errTarget, `^\S+ (?i:http)://[^/ ]*\?`), nil},
-	{kindRequest, "absolute target that disagrees with Host", orchRejects, "GET http://other/" + requestTail, rejectedByOrch(errHost, `^\S+ (?i:http)://`), nil},
-	{kindRequest, "malformed Host", orchRejects, "GET / HTTP/1.1\r\nHost: a:b\r\n\r\n", rejectedByOrch(errHost, `(?i)\nhost:[^\r]*[^\r]`), nil},
-	{kindRequest, "expectation other than 100-continue", orchRejects, "POST / HTTP/1.1\r\nHost: h\r\nExpect: 100-continue, x\r\nContent-Length: 3\r\n\r\n", rejectedByOrch(errExpect), nil},
-	{kindRequest, "too many header fields", orchRejects, "GET / HTTP/1.1\r\nHost: h\r\n" + strings.Repeat("X: y\r\n", maxHeaderFields) + "\r\n", rejectedByOrch(errTooManyFields), nil},
-	{kindRequest, "more than 64 Connection options", orchRejects, "GET / HTTP/1.1\r\nHost: h\r\nConnection: " + strings.Repeat("a,", 65) + "\r\n\r\n", rejectedByOrch(errTooManyOptions), nil},
-	{kindRequest, "target too long", orchRejects, "GET /" + strings.Repeat("x", maxTargetBytes) + requestTail, rejectedByOrch(errTargetTooLong), nil},
+	{kindRequest, "target with another scheme", orchRejects, "GET ftp://h/" + requestTail, rejectedByOrch(http1.ErrTarget, `^\S+ [A-Za-z][A-Za-z0-9+.-]*:`), nil},
+	{kindRequest, "absolute target with a query and no path", orchRejects, "GET http://h?x" + requestTail, rejectedByOrch(http1.ErrTarget, `^\S+ (?i:http)://[^/ ]*\?`), nil},
+	{kindRequest, "absolute target that disagrees with Host", orchRejects, "GET http://other/" + requestTail, rejectedByOrch(http1.ErrHost, `^\S+ (?i:http)://`), nil},
+	{kindRequest, "malformed Host", orchRejects, "GET / HTTP/1.1\r\nHost: a:b\r\n\r\n", rejectedByOrch(http1.ErrHost, `(?i)\nhost:[^\r]*[^\r]`), nil},
+	{kindRequest, "expectation other than 100-continue", orchRejects, "POST / HTTP/1.1\r\nHost: h\r\nExpect: 100-continue, x\r\nContent-Length: 3\r\n\r\n", rejectedByOrch(http1.ErrExpect), nil},
+	{kindRequest, "too many header fields", orchRejects, "GET / HTTP/1.1\r\nHost: h\r\n" + strings.Repeat("X: y\r\n", http1.MaxHeaderFields) + "\r\n", rejectedByOrch(http1.ErrTooManyFields), nil},
+	{kindRequest, "more than 64 Connection options", orchRejects, "GET / HTTP/1.1\r\nHost: h\r\nConnection: " + strings.Repeat("a,", 65) + "\r\n\r\n", rejectedByOrch(http1.ErrTooManyOptions), nil},
+	{kindRequest, "target too long", orchRejects, "GET /" + strings.Repeat("x", http1.MaxTargetBytes) + requestTail, rejectedByOrch(http1.ErrTargetTooLong), nil},
 	{kindRequest, "unescaped special characters in the target", bothAccept, "GET /{" + requestTail, nil, normalizeEscapes},
 	{kindRequest, "absolute target and Host that differ in case", bothAccept, "GET http://H/" + requestTail, nil, func(orch, reference *parsedMessage) {
 		reference.host = strings.ToLower(reference.host)
@@ -313,13 +315,13 @@ var knownDifferences = []knownDifference{
 	{kindRequest, "percent-encoding in the host of an absolute target", netHTTPRejects, "GET http://%68/ HTTP/1.1\r\nHost: %68\r\n\r\n", rejectedByNetHTTP(`(?m)^\S+ (?i:http)://[^/ ]*%`), nil},
 	{kindRequest, "equal Content-Length values spelled differently", netHTTPRejects, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\nContent-Length: 05\r\n\r\n", rejectedByNetHTTP(`(?is)\ncontent-length:.*\ncontent-length:`, `(?i)\ncontent-length:[ \t]*0[0-9]`), nil},
 
-	{kindChunkedBody, "space after the chunk size", orchRejects, "5 \r\nhello\r\n0\r\n\r\n", rejectedByOrch(errChunk, `[0-9A-Fa-f][ \t]+[\r;]`), nil},
-	{kindChunkedBody, "control characters in a chunk extension", orchRejects, "5;\x01\r\nhello\r\n0\r\n\r\n", rejectedByOrch(errChunk, `;[^\n]*[\x00-\x08\x0b-\x1f\x7f]`), nil},
-	{kindChunkedBody, "unterminated quoted chunk extension", orchRejects, "5;a=\"b\r\nhello\r\n0\r\n\r\n", rejectedByOrch(errChunk, `;[^\n]*"`), nil},
-	{kindChunkedBody, "chunk extension too long", orchRejects, "5;" + strings.Repeat("x", maxChunkLine) + "\r\nhello\r\n0\r\n\r\n", rejectedByOrch(errChunk, `;[^\n]{200}`), nil},
-	{kindChunkedBody, "bare LF line ending in a trailer", orchRejects, "0\r\nX: y\n\r\n\r\n", rejectedByOrch(errChunk, `[^\r]\n`), nil},
-	{kindChunkedBody, "space in a trailer name", orchRejects, "0\r\nX : y\r\n\r\n", rejectedByOrch(errChunk, `\n[^\n: ]+ [^\n:]*:`), nil},
-	{kindChunkedBody, "obsolete line folding in a trailer", orchRejects, "0\r\nX: y\r\n z\r\n\r\n", rejectedByOrch(errChunk, `\n[ \t]`), nil},
+	{kindChunkedBody, "space after the chunk size", orchRejects, "5 \r\nhello\r\n0\r\n\r\n", rejectedByOrch(http1.ErrChunk, `[0-9A-Fa-f][ \t]+[\r;]`), nil},
+	{kindChunkedBody, "control characters in a chunk extension", orchRejects, "5;\x01\r\nhello\r\n0\r\n\r\n", rejectedByOrch(http1.ErrChunk, `;[^\n]*[\x00-\x08\x0b-\x1f\x7f]`), nil},
+	{kindChunkedBody, "unterminated quoted chunk extension", orchRejects, "5;a=\"b\r\nhello\r\n0\r\n\r\n", rejectedByOrch(http1.ErrChunk, `;[^\n]*"`), nil},
+	{kindChunkedBody, "chunk extension too long", orchRejects, "5;" + strings.Repeat("x", http1.MaxChunkLine) + "\r\nhello\r\n0\r\n\r\n", rejectedByOrch(http1.ErrChunk, `;[^\n]{200}`), nil},
+	{kindChunkedBody, "bare LF line ending in a trailer", orchRejects, "0\r\nX: y\n\r\n\r\n", rejectedByOrch(http1.ErrChunk, `[^\r]\n`), nil},
+	{kindChunkedBody, "space in a trailer name", orchRejects, "0\r\nX : y\r\n\r\n", rejectedByOrch(http1.ErrChunk, `\n[^\n: ]+ [^\n:]*:`), nil},
+	{kindChunkedBody, "obsolete line folding in a trailer", orchRejects, "0\r\nX: y\r\n z\r\n\r\n", rejectedByOrch(http1.ErrChunk, `\n[ \t]`), nil},
 
 	{kindResponse, "both Content-Length and Transfer-Encoding in a response", orchRejects, "HTTP/1.1 200 OK\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByOrch(nil, `(?i)\ncontent-length:`, `(?i)\ntransfer-encoding:`), nil},
 	{kindResponse, "chunked encoding in an HTTP/1.0 response", orchRejects, "HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n", rejectedByOrch(nil, `^HTTP/1\.0`, `(?i)\ntransfer-encoding:`), nil},
@@ -342,8 +344,8 @@ var knownDifferences = []knownDifference{
 		}
 	}},
 	{kindExchange, "empty lines before a request", netHTTPRejects, "GET / HTTP/1.1\r\nHost: h\r\n\r\n\r\nGET / HTTP/1.1\r\nHost: h\r\n\r\n", rejectedByNetHTTP(`^\r\n|\r\n\r\n\r\n|[^\n]\r\n[!-~]+ \S+ HTTP/1\.[01]\r\n`), nil},
-	{kindResponse, "too many response header fields", orchRejects, "HTTP/1.1 200 OK\r\n" + strings.Repeat("X: y\r\n", maxResponseFields+1) + "\r\n", rejectedByOrch(errResponseTooLarge), nil},
-	{kindResponse, "malformed framing header", orchRejects, "HTTP/1.1 200 OK\r\nContent-Length : 0\r\n\r\n", rejectedByOrch(errResponseFraming, `(?i)content-length|transfer-encoding`), nil},
+	{kindResponse, "too many response header fields", orchRejects, "HTTP/1.1 200 OK\r\n" + strings.Repeat("X: y\r\n", http1.MaxResponseFields+1) + "\r\n", rejectedByOrch(http1.ErrResponseTooLarge), nil},
+	{kindResponse, "malformed framing header", orchRejects, "HTTP/1.1 200 OK\r\nContent-Length : 0\r\n\r\n", rejectedByOrch(http1.ErrResponseFraming, `(?i)content-length|transfer-encoding`), nil},
 	{kindResponse, "malformed status line", netHTTPRejects, "HTTP/1.1 200OK\r\n\r\n", rejectedByNetHTTP(`^HTTP/1\.[01] [ \t]*[0-9]{3}[^ 0-9]`), nil},
 	{kindResponse, "invalid framing without a body", netHTTPRejects, "HTTP/1.1 204 No Content\r\nContent-Length: -1\r\n\r\n", rejectedByNetHTTP(`^HTTP/1\.[01] +(1..|204|304)`, `(?i)content-length|transfer-encoding`), nil},
 	{kindResponse, "malformed header line", netHTTPRejects, "HTTP/1.1 200 OK\r\nX: a\x01\r\nno colon\r\n\r\n", rejectedByNetHTTP(`[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]|\r[^\n]|\n[ \t]|\n[^:\r\n]+\r?\n|\n:|\n[^:\n]*[^-!#$%&'*+.^_\x60|~0-9A-Za-z:\n][^:\n]*:|^HTTP/1\.[01] +\t`), nil},
@@ -383,7 +385,7 @@ func normalizeEscapes(orch, reference *parsedMessage) {
 
 // normalizeNonASCII escapes the query of net/http's target, which keeps it as it is.
 func normalizeNonASCII(_, reference *parsedMessage) {
-	reference.target = string(escapeTarget([]byte(reference.target)))
+	reference.target = string(http1.EscapeTarget([]byte(reference.target)))
 }
 
 // TestKnownDifferencesAreDocumented checks that docs/reference/http.md explains exactly the listed

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"orch/proxy/http1"
 )
 
 // FuzzRequestHeader checks that an accepted header is forwarded as one request that net/http parses
@@ -38,11 +40,11 @@ func FuzzRequestHeader(f *testing.F) {
 	}
 	p := newCatchAllProxy()
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if len(b) > maxHeaderBytes/2 {
+		if len(b) > http1.MaxHeaderBytes/2 {
 			return // size limits have their own tests
 		}
 		compareRequest(p, b).requireExplained(t, kindRequest)
-		end, _, err := scanHeader(b, 0)
+		end, _, err := http1.ScanHeader(b, 0)
 		if pieces, perr := scanByteByByte(b); pieces != end || (perr == nil) != (err == nil) {
 			t.Fatalf("%q ends at %d (%v) as a whole and at %d (%v) byte by byte", b, end, err, pieces, perr)
 		}
@@ -59,7 +61,7 @@ func FuzzRequestHeader(f *testing.F) {
 			t.Fatalf("%q is forwarded as %q, which net/http rejects: %v", b[:end], out, err)
 		}
 		chunked := len(got.TransferEncoding) > 0
-		if got.Method != r.method || got.Host != string(r.host) || chunked != r.chunked || !chunked && got.ContentLength != max(r.length, 0) {
+		if got.Method != r.Method || got.Host != string(r.Host) || chunked != r.Chunked || !chunked && got.ContentLength != max(r.Length, 0) {
 			t.Fatalf("%q is forwarded as %q, read as %s %s, length %d, chunked %t", b[:end], out, got.Method, got.Host, got.ContentLength, chunked)
 		}
 		if n := bytes.Count(out, []byte("\r\n\r\n")); n != 1 || !bytes.HasSuffix(out, []byte("\r\n\r\n")) || bytes.IndexByte(bytes.ReplaceAll(out, []byte("\r\n"), nil), '\n') >= 0 {
@@ -75,7 +77,7 @@ func FuzzRequestHeader(f *testing.F) {
 func scanByteByByte(b []byte) (end int, err error) {
 	next := 0
 	for n := 1; n <= len(b); n++ {
-		if end, next, err = scanHeader(b[:n], next); end > 0 || err != nil {
+		if end, next, err = http1.ScanHeader(b[:n], next); end > 0 || err != nil {
 			return end, err
 		}
 	}
@@ -109,7 +111,7 @@ func FuzzChunks(f *testing.F) {
 		if !ok {
 			return
 		}
-		again := appendChunk(nil, body)
+		again := http1.AppendChunk(nil, body)
 		if len(body) == 0 {
 			again = nil
 		}
@@ -129,17 +131,17 @@ func FuzzChunks(f *testing.F) {
 
 // decodeAll decodes a body that arrives n bytes at a time. rest is the number of bytes after it.
 func decodeAll(b []byte, n int) (body, trailers []byte, rest int, err error) {
-	var c chunkReader
-	c.reset()
+	var c http1.ChunkReader
+	c.Reset()
 	at, have := 0, 0
 	for {
-		data, taken, done, err := c.next(b[at:have])
+		data, taken, done, err := c.Next(b[at:have])
 		if err != nil {
 			return nil, nil, 0, err
 		}
 		body = append(body, data...)
 		if at += taken; done {
-			return body, c.trailers, len(b) - at, nil
+			return body, c.Trailers, len(b) - at, nil
 		}
 		if taken == 0 {
 			if have == len(b) {
@@ -172,25 +174,25 @@ func FuzzResponseHeader(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		compareResponse(b).requireExplained(t, kindResponse)
-		end, _ := scanResponseHeader(b, 0)
+		end, _ := http1.ScanResponseHeader(b, 0)
 		if end == 0 {
 			return
 		}
 		var a response
-		if a.parse(b[:end]) != nil || a.code < 200 {
+		if a.parse(b[:end]) != nil || a.Code < 200 {
 			return
 		}
-		r := request{header: header{minor: 1}, method: http.MethodGet}
+		r := request{Header: http1.Header{Minor: 1}, Method: http.MethodGet}
 		out := a.append(nil, &r, &requestState{service: &service{}}, thenKeepOpen)
 		got, err := http.ReadResponse(bufio.NewReader(io.MultiReader(bytes.NewReader(out), strings.NewReader("0\r\n\r\n"))), nil)
 		if err != nil {
 			t.Fatalf("%q is forwarded as %q, which net/http rejects: %v", b[:end], out, err)
 		}
 		got.Body.Close()
-		if got.StatusCode != a.code || got.Header.Get("X-Orch-Node") != "" || got.Close {
+		if got.StatusCode != a.Code || got.Header.Get("X-Orch-Node") != "" || got.Close {
 			t.Fatalf("%q is forwarded as %q, read as %d", b[:end], out, got.StatusCode)
 		}
-		if !a.hasNoBody(http.MethodGet) && a.length >= 0 && got.ContentLength != a.length {
+		if !a.HasNoBody(http.MethodGet) && a.Length >= 0 && got.ContentLength != a.Length {
 			t.Fatalf("%q is forwarded as %q, with length %d", b[:end], out, got.ContentLength)
 		}
 	})

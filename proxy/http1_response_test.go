@@ -11,6 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"orch/proxy/http1"
 )
 
 const (
@@ -169,7 +171,7 @@ func (r *poisoningRow) endReplies() {
 
 // readOneResponse parses b with net/http, and returns its final response and the number of bytes after that.
 func readOneResponse(method string, b []byte) (resp *http.Response, rest int, err error) {
-	in := bufio.NewReaderSize(bytes.NewReader(b), len(b)+maxTrailer)
+	in := bufio.NewReaderSize(bytes.NewReader(b), len(b)+http1.MaxTrailer)
 	for resp == nil || resp.StatusCode < 200 {
 		if resp, err = http.ReadResponse(in, &http.Request{Method: method}); err != nil {
 			return nil, 0, err
@@ -188,7 +190,7 @@ func isOneCleanResponse(method string, reply []byte) bool {
 	}
 
 	announcesBody := strings.Trim(resp.Header.Get("Content-Length"), "0") != "" || len(resp.TransferEncoding) > 0
-	hasNoBody := method == http.MethodHead || statusForbidsBody(resp.StatusCode)
+	hasNoBody := method == http.MethodHead || http1.StatusForbidsBody(resp.StatusCode)
 	return !hasNoBody || !announcesBody
 }
 

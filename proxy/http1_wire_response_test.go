@@ -4,6 +4,8 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+
+	"orch/proxy/http1"
 )
 
 const (
@@ -43,8 +45,8 @@ var badResponses = []rejectedCase{
 	{"a status of two digits", "HTTP/1.1 99 X\r\nContent-Length: 2\r\n\r\nok"},
 	{"a status below 100", "HTTP/1.1 099 X\r\nContent-Length: 2\r\n\r\nok"},
 	{"a status below 100 before another", "HTTP/1.1 099 X\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"},
-	{"a header above 64 KiB", okLine + "X: " + strings.Repeat("x", maxHeaderBytes) + "\r\n\r\n"},
-	{"more than 1,024 fields", okLine + strings.Repeat("X: y\r\n", maxResponseFields) + "Content-Length: 0\r\n\r\n"},
+	{"a header above 64 KiB", okLine + "X: " + strings.Repeat("x", http1.MaxHeaderBytes) + "\r\n\r\n"},
+	{"more than 1,024 fields", okLine + strings.Repeat("X: y\r\n", http1.MaxResponseFields) + "Content-Length: 0\r\n\r\n"},
 	{"an unrequested 101", "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\nhello"},
 	// Malformed chunks that arrive before anything has been written to the client.
 	{"no size", okLine + "Transfer-Encoding: chunked\r\n\r\n\r\nok\r\n0\r\n\r\n"},
@@ -257,7 +259,7 @@ func TestWireVersions(t *testing.T) {
 		{name: "a body until close to HTTP/1.0", sent: keep, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 200 OK\r\n\r\nok", hangup: true}}, want: "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\nok", closesClient: true},
 		{name: "1xx to HTTP/1.0", sent: keep, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 103 Early Hints\r\n\r\n" + ok}}, want: kept},
 		{name: "an upgrade of HTTP/1.0", sent: "GET / HTTP/1.0\r\nHost: h\r\nConnection: Upgrade, keep-alive\r\nUpgrade: websocket\r\n\r\n", row: []upstreamStep{{expect: forwardedGet, reply: ok}}, want: kept},
-		{name: "rejected in HTTP/1.0", sent: "GET /#a HTTP/1.0\r\nConnection: keep-alive\r\n\r\n" + secondRequest, want: errorAndClose(400, errTarget), closesClient: true},
+		{name: "rejected in HTTP/1.0", sent: "GET /#a HTTP/1.0\r\nConnection: keep-alive\r\n\r\n" + secondRequest, want: errorAndClose(400, http1.ErrTarget), closesClient: true},
 
 		{name: "HTTP/1.1 with close", sent: "GET / HTTP/1.1\r\nHost: h\r\nConnection: Close\r\n\r\n" + secondRequest, row: []upstreamStep{{expect: forwardedGet, reply: ok}}, want: closed, closesClient: true},
 		{name: "HTTP/1.1 with close among others", sent: "GET / HTTP/1.1\r\nHost: h\r\nConnection: keep-alive\r\nConnection: x,\tclose\r\n\r\n" + secondRequest, row: []upstreamStep{{expect: forwardedGet, reply: ok}}, want: closed, closesClient: true},
@@ -277,7 +279,7 @@ func TestWirePipelines(t *testing.T) {
 		{name: "chunks between", sent: chunked + "\r\n" + getRequest + chunked, row: []upstreamStep{{expect: forwardedChunked, reply: one}, {expect: forwardedGet, reply: two}, {expect: forwardedChunked, reply: three}}, want: one + two + three},
 		{name: "a row that closes between", sent: getRequest + secondRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 1\r\n\r\n1"}, {expect: forwardedSecond, reply: two, newConn: true}}, want: one + two},
 		{name: "a bad response between", sent: getRequest + secondRequest, row: []upstreamStep{{expect: forwardedGet, reply: "HTTP/1.1 200 OK\r\nContent-Length: x\r\n\r\n"}, {expect: forwardedSecond, reply: two, newConn: true}}, want: errorResponse(502, errBadResponse, "") + two},
-		{name: "followed by a rejected request", sent: getRequest + "GET / HTTP/1.1\r\nHost : h\r\n\r\n" + secondRequest, row: []upstreamStep{{expect: forwardedGet, reply: one}}, want: one + errorAndClose(400, errField), closesClient: true},
+		{name: "followed by a rejected request", sent: getRequest + "GET / HTTP/1.1\r\nHost : h\r\n\r\n" + secondRequest, row: []upstreamStep{{expect: forwardedGet, reply: one}}, want: one + errorAndClose(400, http1.ErrField), closesClient: true},
 		{name: "followed by half a request", sent: getRequest + "GET /second HT", row: []upstreamStep{{expect: forwardedGet, reply: one}, {expect: forwardedSecond, reply: two}}, want: one, more: []clientStep{{"TP/1.1\r\nHost: h\r\n\r\n", two}}},
 		{name: "after a declined upgrade", sent: "GET / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n" + secondRequest,
 			row: []upstreamStep{{expect: "GET / HTTP/1.1\r\nHost: h\r\n{proxy}Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n", reply: one}, {expect: forwardedSecond, reply: two}}, want: one + two},
@@ -304,7 +306,7 @@ func TestWireBodies(t *testing.T) {
 		{name: "a response within the body", sent: post + "he", row: []upstreamStep{{expect: forwardedPost + "he", reply: early}}, want: earlyWithClose, closesClient: true, closesUpstream: true},
 		{name: "a response within the chunks", sent: chunked + "5\r\nhello\r\n", row: []upstreamStep{{expect: forwardedChunked + "5\r\nhello\r\n", reply: early}}, want: earlyWithClose, closesClient: true, closesUpstream: true},
 		{name: "a bad response before the body", sent: post, row: []upstreamStep{{expect: forwardedPost, reply: "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n"}}, want: errorAndClose(502, errBadResponse), closesClient: true, closesUpstream: true},
-		{name: "a bad chunk after a response", sent: chunked + "5\r\nhello\r\n", row: []upstreamStep{{expect: forwardedChunked + "5\r\nhello\r\n", reply: hint}}, want: hint, more: []clientStep{{"zz\r\n" + secondRequest, errorAndClose(400, errChunk)}}, closesClient: true, closesUpstream: true},
+		{name: "a bad chunk after a response", sent: chunked + "5\r\nhello\r\n", row: []upstreamStep{{expect: forwardedChunked + "5\r\nhello\r\n", reply: hint}}, want: hint, more: []clientStep{{"zz\r\n" + secondRequest, errorAndClose(400, http1.ErrChunk)}}, closesClient: true, closesUpstream: true},
 	})
 }
 

@@ -61,7 +61,7 @@ const (
 type badRequest struct {
 	name, sent string
 	code       int
-	err        *localResponse
+	err        error
 }
 
 // forwardedCase is valid input and its forwarded form. rejectedCase is invalid input.
@@ -72,12 +72,12 @@ type (
 
 // errorAndClose returns the expected response for err with Connection: close. The status code is
 // passed separately so that the test checks it.
-func errorAndClose(code int, err *localResponse) string {
+func errorAndClose(code int, err error) string {
 	return errorResponse(code, err, "Connection: close\r\n")
 }
 
-func errorResponse(code int, err *localResponse, fields string) string {
-	body := fmt.Sprintf("{\"error\":{\"code\":%d,\"message\":\"%s\"}}\n", code, err.message)
+func errorResponse(code int, err error, fields string) string {
+	body := fmt.Sprintf("{\"error\":{\"code\":%d,\"message\":\"%s\"}}\n", code, responseFor(err).message)
 	return fmt.Sprintf("HTTP/1.1 %d %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n%s\r\n%s", code, http.StatusText(code), len(body), fields, body)
 }
 
@@ -178,7 +178,7 @@ func matchesPrefix(b []byte, want string) bool {
 		return false
 	}
 	for i, x := range b {
-		if x != want[i] && !(want[i] == '#' && unhex(x) >= 0) && !(want[i] == '~' && x >= ' ' && x < 127) {
+		if x != want[i] && !(want[i] == '#' && strings.IndexByte("0123456789abcdef", x) >= 0) && !(want[i] == '~' && x >= ' ' && x < 127) {
 			return false
 		}
 	}

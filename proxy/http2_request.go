@@ -3,6 +3,8 @@ package proxy
 import (
 	"net/http"
 	"strings"
+
+	"orch/proxy/http1"
 )
 
 // An HTTP/2 request is written as HTTP/1.1 text and then parsed, so that one parser validates all requests.
@@ -14,8 +16,8 @@ func (s *http2Stream) parseRequest() error {
 	text := appendHTTP2Request(bufs.in[:0], s.in)
 	bufs.in, bufs.w = text[:cap(text)], len(text)
 
-	if len(text) > c.proxy.limits.size {
-		return checkPartialHeader(text, 0, &c.proxy.limits)
+	if len(text) > c.proxy.limits.Size {
+		return http1.CheckPartialHeader(text, 0, &c.proxy.limits)
 	}
 	if err := bufs.req.parse(text, c.peer.scheme == "https"); err != nil {
 		return err
@@ -24,14 +26,14 @@ func (s *http2Stream) parseRequest() error {
 
 	r := &bufs.req
 	r.http2 = true
-	r.expect = false // net/http sends 100 Continue at the first read
+	r.Expect = false // net/http sends 100 Continue at the first read
 	switch {
-	case s.in.Method != r.method: // it contains a space
-		return errRequestLine
+	case s.in.Method != r.Method: // it contains a space
+		return http1.ErrRequestLine
 	case s.in.ContentLength < 0, s.in.ContentLength > 0 && len(s.in.Trailer) > 0:
-		r.chunked, r.length = true, -1
-	case r.length < 0 && (s.in.ContentLength > 0 || expectsBody(r.method)):
-		r.length = s.in.ContentLength
+		r.Chunked, r.Length = true, -1
+	case r.Length < 0 && (s.in.ContentLength > 0 || expectsBody(r.Method)):
+		r.Length = s.in.ContentLength
 	}
 	return nil
 }
@@ -45,36 +47,31 @@ func appendHTTP2Request(b []byte, in *http.Request) []byte {
 	b = append(b, ' ')
 	b = append(b, in.RequestURI...)
 	b = append(b, " HTTP/1.1\r\n"...)
-	b = appendField(b, "Host", unsafeBytes(in.Host))
+	b = http1.AppendField(b, "Host", unsafeBytes(in.Host))
 
 	for name, values := range in.Header {
 		for _, value := range values {
 			if name != "Host" || !strings.EqualFold(value, in.Host) { // the parser rejects a second one
-				b = appendField(b, name, unsafeBytes(value))
+				b = http1.AppendField(b, name, unsafeBytes(value))
 			}
 		}
 	}
 
 	for name := range in.Trailer {
-		if forwardsTrailer(name) {
-			b = appendField(b, "Trailer", unsafeBytes(name))
+		if http1.ForwardsTrailer(name) {
+			b = http1.AppendField(b, "Trailer", unsafeBytes(name))
 		}
 	}
 
 	return append(b, "\r\n"...)
 }
 
-func forwardsTrailer(name string) bool {
-	allowed, _ := trailerAllowed([]byte(name + ":"))
-	return allowed && isProtocolToken(name)
-}
-
 // requestTrailers returns the field lines to forward after the body, which must have been read.
 func (s *http2Stream) requestTrailers() (lines []byte) {
 	for name, values := range s.in.Trailer {
 		for _, value := range values {
-			if forwardsTrailer(name) {
-				lines = appendField(lines, name, unsafeBytes(value))
+			if http1.ForwardsTrailer(name) {
+				lines = http1.AppendField(lines, name, unsafeBytes(value))
 			}
 		}
 	}

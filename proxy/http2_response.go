@@ -5,6 +5,8 @@ import (
 	"errors"
 	"net/http"
 	"strings"
+
+	"orch/proxy/http1"
 )
 
 // This file is the frontEnd of an HTTP/2 client. It starts from the HTTP/1.1 form of each header, so that one
@@ -18,12 +20,12 @@ func (s *http2Stream) writeResponse(rc *upstreamConn, e *encoder) error {
 	if err := s.writeRowHeader(); err != nil {
 		return err
 	}
-	if !bufs.resp.hasNoBody(bufs.req.method) {
+	if !bufs.resp.HasNoBody(bufs.req.Method) {
 		if err := c.copyDecoded(rc, s, e); err != nil {
 			return err
 		}
 	}
-	if rc.stream != nil && bufs.resp.bodyLength(bufs.req.method) > 0 { // the row's stream may outlast its body
+	if rc.stream != nil && bufs.resp.BodyLength(bufs.req.Method) > 0 { // the row's stream may outlast its body
 		if err := s.Flush(); err != nil {
 			return err
 		}
@@ -37,7 +39,7 @@ func (s *http2Stream) writeResponse(rc *upstreamConn, e *encoder) error {
 // cutResponse resets the stream, unless it can give a gRPC client the error after the messages so far.
 func (s *http2Stream) cutResponse(err error) {
 	c := &s.client
-	if errors.Is(err, errClientGone) || !s.isGRPC() || !isGRPCType(c.bufs.resp.get("Content-Type")) {
+	if errors.Is(err, errClientGone) || !s.isGRPC() || !isGRPCType(c.bufs.resp.Get("Content-Type")) {
 		c.closing = true
 		return
 	}
@@ -74,7 +76,7 @@ func (s *http2Stream) writeRowHeader() error {
 	bufs := s.client.bufs
 	bufs.respOut = bufs.resp.append(bufs.respOut[:0], &bufs.req, &bufs.state, thenKeepOpen)
 	_, fields, _ := bytes.Cut(bufs.respOut, []byte("\n"))
-	return s.writeHeader(bufs.resp.code, fields)
+	return s.writeHeader(bufs.resp.Code, fields)
 }
 
 func (s *http2Stream) writeHeader(status int, fields []byte) error {
@@ -99,7 +101,7 @@ func addFieldLines(h http.Header, prefix string, lines []byte) {
 		if !ok {
 			return
 		}
-		name, values[0] = prefix+http.CanonicalHeaderKey(name), unsafeString(trimOWS(unsafeBytes(value)))
+		name, values[0] = prefix+http.CanonicalHeaderKey(name), unsafeString(http1.TrimOWS(unsafeBytes(value)))
 		if earlier := h[name]; earlier != nil {
 			h[name] = append(earlier, values[0])
 		} else {

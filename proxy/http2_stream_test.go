@@ -17,6 +17,8 @@ import (
 	"testing"
 
 	"golang.org/x/net/http/httpguts"
+
+	"orch/proxy/http1"
 )
 
 // http2Proxy is a proxy with TLS, and an HTTP/2 client for it.
@@ -201,9 +203,9 @@ func FuzzHTTP2Translation(f *testing.F) {
 			return
 		}
 		r := &s.client.bufs.req
-		out := append(r.append(nil, &untrustedPeer), make([]byte, max(r.length, 0))...)
-		if r.chunked {
-			out = appendLastChunk(out, s.requestTrailers())
+		out := append(r.append(nil, &untrustedPeer), make([]byte, max(r.Length, 0))...)
+		if r.Chunked {
+			out = http1.AppendLastChunk(out, s.requestTrailers())
 		}
 		wire := bufio.NewReaderSize(bytes.NewReader(out), len(out))
 		got, err := http.ReadRequest(wire)
@@ -213,13 +215,13 @@ func FuzzHTTP2Translation(f *testing.F) {
 		if err != nil || wire.Buffered() > 0 {
 			t.Fatalf("%q is not one request: %v, %d bytes left", out, err, wire.Buffered())
 		}
-		if got.Method != method || got.Host != host || u.Path != "" && got.URL.Path != u.Path || got.ContentLength != r.length && r.length > 0 {
+		if got.Method != method || got.Host != host || u.Path != "" && got.URL.Path != u.Path || got.ContentLength != r.Length && r.Length > 0 {
 			t.Fatalf("%q is read as %s %s %s with length %d", out, got.Method, got.Host, got.URL.Path, got.ContentLength)
 		}
 		if client := got.Header.Values("X-Forwarded-For"); len(client) != 1 || client[0] != untrustedPeer.ip {
 			t.Fatalf("%q names the client %q", out, client)
 		}
-		if strings.HasPrefix(path, "/") && got.RequestURI != string(escapeTarget([]byte(path))) {
+		if strings.HasPrefix(path, "/") && got.RequestURI != string(http1.EscapeTarget([]byte(path))) {
 			t.Fatalf("%q has another target than %q", out, path)
 		}
 

@@ -4,6 +4,8 @@ import (
 	"html"
 	"net/http"
 	"time"
+
+	"orch/proxy/http1"
 )
 
 // Preview is set for the services of a preview, which sleeps while no client uses it.
@@ -36,7 +38,7 @@ func (r *routingTable) isPreviewHost(host string) bool {
 
 // usePreview counts an admitted request from outside as a use, until recordRequest. A crawler's request
 // for robots.txt does not count, so the proxy responds to it while no container can.
-func (rs *requestState) usePreview(h *header) error {
+func (rs *requestState) usePreview(h *http1.Header) error {
 	if rs.path == "/robots.txt" && (rs.method == http.MethodGet || rs.method == http.MethodHead) {
 		if len(rs.service.rows) == 0 {
 			return errNoCrawling
@@ -46,7 +48,7 @@ func (rs *requestState) usePreview(h *header) error {
 	if use := rs.proxy.cfg.UsePreview; use != nil {
 		rs.endUse = use(rs.service.Preview.Project)
 	}
-	rs.mayReload = acceptsHTML(rs.method, h.get("Accept"))
+	rs.mayReload = acceptsHTML(rs.method, h.Get("Accept"))
 	return nil
 }
 

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"orch/proxy/http1"
 	"orch/proxy/turns"
 	"orch/scripts/testkit/testutil"
 )
@@ -73,7 +74,7 @@ func TestOnlyAdmittedOutsideRequestsUseAPreview(t *testing.T) {
 		p.SetTable(table)
 		var rs requestState
 		rs.begin(p, "", "GET", "", c.path, time.Now(), nil)
-		if rs.admit(t.Context(), &c.peer, &header{}, c.path); uses != c.uses {
+		if rs.admit(t.Context(), &c.peer, &http1.Header{}, c.path); uses != c.uses {
 			t.Errorf("%s: %d uses, want %d", name, uses, c.uses)
 		}
 	}

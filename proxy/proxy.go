@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 
+	"orch/proxy/http1"
 	"orch/proxy/turns"
 )
 
@@ -22,7 +23,7 @@ type Proxy struct {
 	cfg             Config
 	grpcCfg         Config       // cfg for gRPC calls, whose requests may be idle as long as responses
 	callCfg         Config       // cfg for calls by name, which have no limits on slow clients
-	limits          headerLimits // for request headers
+	limits          http1.Limits // for request headers
 	counter         turns.Counter
 	suspects        Suspects
 	dialer          net.Dialer
@@ -82,7 +83,7 @@ func New(cfg Config, counter turns.Counter, suspects Suspects) *Proxy {
 		DialContext:            p.connect,
 		IdleConnTimeout:        upstreamIdleTimeout,
 		DisableCompression:     true,
-		MaxResponseHeaderBytes: maxHeaderBytes,
+		MaxResponseHeaderBytes: http1.MaxHeaderBytes,
 	}
 	p.freshTransport = p.healthTransport.Clone()
 	p.freshTransport.DisableKeepAlives = true
@@ -97,7 +98,7 @@ func New(cfg Config, counter turns.Counter, suspects Suspects) *Proxy {
 	p.callCfg.BodyTimeout = noTimeout
 	p.callCfg.MinBodyRate = 0
 
-	p.limits = headerLimits{cfg.MaxHeaderBytes, cfg.MaxHeaderFields, cfg.MaxTarget}
+	p.limits = http1.Limits{Size: cfg.MaxHeaderBytes, Fields: cfg.MaxHeaderFields, Target: cfg.MaxTarget}
 	p.requestBufs.New = func() any { return newRequestBuffers(&p.limits) }
 	p.copyBufs.New = func() any { return new([copySize]byte) }
 	p.hashing = newHashQueue()

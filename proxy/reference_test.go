@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"strings"
+
+	"orch/proxy/http1"
 )
 
 // referenceAdmits applies the few rules that the proxy has beyond HTTP's syntax to a request that net/http has parsed.
@@ -22,14 +24,14 @@ func referenceAdmits(p *Proxy, r *http.Request) (path string, err error) {
 		return "", err
 	}
 	if r.Method == http.MethodConnect {
-		return "", errConnect
+		return "", http1.ErrConnect
 	}
 	if r.Host == "" && r.ProtoAtLeast(1, 1) {
-		return "", errHost
+		return "", http1.ErrHost
 	}
 	for name := range strings.SplitSeq(strings.Join(r.Header["Connection"], ","), ",") {
-		if isEssentialField(strings.TrimSpace(name)) {
-			return "", errConnectionHeader
+		if http1.IsEssentialField(strings.TrimSpace(name)) {
+			return "", http1.ErrConnectionHeader
 		}
 	}
 	return path, nil

@@ -3,6 +3,7 @@ package proxy
 import (
 	"time"
 
+	"orch/proxy/http1"
 	"orch/proxy/turns"
 )
 
@@ -51,7 +52,7 @@ type requestState struct {
 	gaveUp        bool          // the client stopped waiting before there was a response
 	firstStart    bool          // the service had FirstStart when the request arrived
 	upload        *uploadClock  // nil unless the body is streamed
-	header        *header       // nil until admit
+	header        *http1.Header // nil until admit
 	peer          *peerInfo     // nil until admit
 	sender        requestSender // zero until admit, and for a call by name
 	isRefused     bool          // by an access rule

@@ -102,16 +102,16 @@ func (b *requestBody) readChunks(buf []byte) (n int, ended bool, err error) {
 	}
 
 	for rest := buf[:kept+read]; ; {
-		data, consumed, done, err := bufs.requestChunks.next(rest)
+		data, consumed, done, err := bufs.requestChunks.Next(rest)
 		if err != nil {
-			return 0, false, err
+			return 0, false, responseFor(err)
 		}
 
 		n += copy(buf[n:], data)
 		rest = rest[consumed:]
 		if done {
 			b.unread(rest, buffered)
-			b.trailers = bufs.requestChunks.trailers
+			b.trailers = bufs.requestChunks.Trailers
 			return n, true, nil
 		}
 		if consumed == 0 {

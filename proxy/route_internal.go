@@ -1,6 +1,10 @@
 package proxy
 
-import "strings"
+import (
+	"strings"
+
+	"orch/proxy/http1"
+)
 
 // internalPrefix is the prefix of a service's internal paths.
 const internalPrefix = "/api/v1/_"
@@ -35,7 +39,7 @@ func isCanonicalPath(p string) bool {
 // rest, as in /api/v1/_crash/.. for example.
 func traversesInternal(p string) bool {
 	for layer := 0; ; layer++ {
-		next := percentDecode(p)
+		next := http1.PercentDecode(p)
 		if next == p {
 			break
 		}
@@ -68,35 +72,6 @@ const (
 	maxDecodes    = 8 // more layers of percent-encoding than any chain of servers decodes
 	internalDepth = 3 // segments in internalPrefix
 )
-
-// percentDecode decodes percent-encoding and leaves invalid escapes unchanged.
-func percentDecode(p string) string {
-	if !strings.Contains(p, "%") {
-		return p
-	}
-	var b strings.Builder
-	for i := 0; i < len(p); i++ {
-		if p[i] == '%' && i+2 < len(p) && unhex(p[i+1]) >= 0 && unhex(p[i+2]) >= 0 {
-			b.WriteByte(byte(unhex(p[i+1])<<4 | unhex(p[i+2])))
-			i += 2
-			continue
-		}
-		b.WriteByte(p[i])
-	}
-	return b.String()
-}
-
-func unhex(c byte) int {
-	switch {
-	case c >= '0' && c <= '9':
-		return int(c - '0')
-	case c >= 'a' && c <= 'f':
-		return int(c-'a') + 10
-	case c >= 'A' && c <= 'F':
-		return int(c-'A') + 10
-	}
-	return -1
-}
 
 // countsForScaling reports whether a non-internal request counts for autoscaling. Requests under
 // /api/ count, or all requests with CountAll, except for the prefixes in Uncounted.

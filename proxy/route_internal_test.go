@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"orch/proxy/http1"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -22,7 +23,7 @@ func FuzzIsInternalPath(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, p string) {
 		readings := []string{p}
-		for q := percentDecode(p); q != readings[len(readings)-1]; q = percentDecode(q) {
+		for q := http1.PercentDecode(p); q != readings[len(readings)-1]; q = http1.PercentDecode(q) {
 			readings = append(readings, q)
 		}
 		for _, q := range readings {

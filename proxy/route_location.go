@@ -1,6 +1,10 @@
 package proxy
 
-import "strings"
+import (
+	"strings"
+
+	"orch/proxy/http1"
+)
 
 // editLocation restores in the parsed response's Location what its row could not know.
 func (b *requestBuffers) editLocation() {
@@ -10,17 +14,17 @@ func (b *requestBuffers) editLocation() {
 		return
 	}
 
-	for i := range b.resp.fields {
-		f := &b.resp.fields[i]
-		if !equalFold(f.name, "location") {
+	for i := range b.resp.Fields {
+		f := &b.resp.Fields[i]
+		if !http1.EqualFold(f.Name, "location") {
 			continue
 		}
 
-		location, target := unsafeString(f.value), unsafeString(b.req.target)
+		location, target := unsafeString(f.Value), unsafeString(b.req.Target)
 		if onPublishedPort {
-			f.value = unsafeBytes(state.restorePort(location, target))
+			f.Value = unsafeBytes(state.restorePort(location, target))
 		} else {
-			f.value = unsafeBytes(state.restorePrefix(location, target))
+			f.Value = unsafeBytes(state.restorePrefix(location, target))
 		}
 	}
 }
@@ -43,7 +47,7 @@ func (rs *requestState) restorePort(location, target string) string {
 	}
 
 	path, _, _ := strings.Cut(rest, "?")
-	if rs.routing.match(name, percentDecode(path)) != nil {
+	if rs.routing.match(name, http1.PercentDecode(path)) != nil {
 		return location
 	}
 	return "http://" + rs.host + rest

@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"orch/proxy/http1"
 )
 
 // Header is set on every response of a service, replacing the container's value. An empty value
@@ -15,7 +17,7 @@ type Header struct {
 
 // replaces reports whether the container's header of that name is dropped. Without its Vary, a
 // cache could serve one user's response to another.
-func (h Header) replaces() bool { return h.Value == "" || !equalFold(h.Name, "vary") }
+func (h Header) replaces() bool { return h.Value == "" || !http1.EqualFold(h.Name, "vary") }
 
 // Redirect redirects the requests for a host or a path prefix.
 type Redirect struct {
@@ -37,7 +39,7 @@ func (s *service) overridesHeader(name []byte) bool {
 func encodeHeaders(headers []Header) (b []byte) {
 	for _, h := range headers {
 		if h.Value != "" {
-			b = appendField(b, h.Name, []byte(h.Value))
+			b = http1.AppendField(b, h.Name, []byte(h.Value))
 		}
 	}
 	return b

@@ -1,6 +1,10 @@
 package proxy
 
-import "strings"
+import (
+	"strings"
+
+	"orch/proxy/http1"
+)
 
 // forwardedPrefixHeader tells a service which prefix was stripped, so that it can generate links.
 const forwardedPrefixHeader = "X-Forwarded-Prefix"
@@ -55,9 +59,9 @@ func encodedPrefixLen[T []byte | string](target T, n int) int {
 // appendTarget appends the request target to send upstream.
 func (r *request) appendTarget(b []byte) []byte {
 	if r.stripLen == 0 {
-		return append(b, r.target...)
+		return append(b, r.Target...)
 	}
-	rest, slash := pathSuffix(r.target, r.stripLen)
+	rest, slash := pathSuffix(r.Target, r.stripLen)
 	if slash {
 		b = append(b, '/')
 	}
@@ -88,7 +92,7 @@ func (rs *requestState) restorePrefix(location, target string) string {
 		path = path[:i]
 	}
 
-	path = percentDecode(path)
+	path = http1.PercentDecode(path)
 	if strings.Contains(path+"/", rs.path[:rs.stripLen]+"/") {
 		return location
 	}

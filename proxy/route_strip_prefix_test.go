@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"orch/proxy/http1"
 )
 
 // TestStripPrefix checks that a service sees paths without its prefix, and that its internal paths
@@ -44,11 +46,11 @@ func testStripPrefix(t *testing.T, pp protocolPair) {
 func FuzzEncodedPrefixLen(f *testing.F) {
 	f.Add("/s%68op/a%2Fb", 5)
 	f.Fuzz(func(t *testing.T, target string, n int) {
-		path := percentDecode(target)
-		if !escapesValid([]byte(target)) || n < 0 || n > len(path) {
+		path, err := url.PathUnescape(target)
+		if err != nil || n < 0 || n > len(path) {
 			return
 		}
-		if cut := encodedPrefixLen(target, n); percentDecode(target[:cut]) != path[:n] || percentDecode(target[cut:]) != path[n:] {
+		if cut := encodedPrefixLen(target, n); http1.PercentDecode(target[:cut]) != path[:n] || http1.PercentDecode(target[cut:]) != path[n:] {
 			t.Errorf("%q cut after %d decoded bytes = %q and %q", target, n, target[:cut], target[cut:])
 		}
 	})

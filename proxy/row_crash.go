@@ -7,6 +7,8 @@ import (
 	"io"
 	"net/http"
 	"time"
+
+	"orch/proxy/http1"
 )
 
 // errCrashed replaces the response of a crashed container for a browser, which then shows the
@@ -156,7 +158,7 @@ func (p *Proxy) probeHealth(ctx context.Context, s *service, u *upstream) health
 	}
 	defer resp.Body.Close()
 
-	io.Copy(io.Discard, io.LimitReader(resp.Body, maxHeaderBytes)) // so that the connection can be reused
+	io.Copy(io.Discard, io.LimitReader(resp.Body, http1.MaxHeaderBytes)) // so that the connection can be reused
 	return healthOfStatus(resp.StatusCode, path)
 }
 

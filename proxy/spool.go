@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"os"
 	"sync"
+
+	"orch/proxy/http1"
 )
 
 const (
@@ -91,7 +93,7 @@ func (s *spool) add(n int, readErr error) error {
 		return readErr
 	case s.stopping, s.size() >= maxSpooled:
 		return errSpoolEnded
-	case copySize-len(s.last) > maxTrailer: // a read must have room for a whole trailer line
+	case copySize-len(s.last) > http1.MaxTrailer: // a read must have room for a whole trailer line
 		return nil
 	case s.keepInMemory(), s.moveToDisk():
 		return nil

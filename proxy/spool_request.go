@@ -24,21 +24,21 @@ func (rs *requestState) buffers() bool { return rs.service.Buffer && !rs.inside 
 // mayReadAhead leaves out what a row that uses HTTP/2 may expect as a stream. Such a row needs no protection.
 func (c *clientConn) mayReadAhead() bool {
 	r, state := &c.bufs.req, &c.bufs.state
-	if !state.buffers() || r.length > maxSpooled {
+	if !state.buffers() || r.Length > maxSpooled {
 		return false
 	}
-	if isGRPCType(r.get("Content-Type")) || r.isResumableUpload() {
+	if isGRPCType(r.Get("Content-Type")) || r.isResumableUpload() {
 		return false
 	}
 
 	usesHTTP2 := len(state.service.rows) > 0 && state.service.rows[0].HTTP2
-	return !usesHTTP2 || (!r.chunked && r.length <= maxInlineBody)
+	return !usesHTTP2 || (!r.Chunked && r.Length <= maxInlineBody)
 }
 
 // isResumableUpload reports whether the client uses tus, or its successor at the IETF. If its connection breaks,
 // it continues after the last byte that the row has received.
 func (r *request) isResumableUpload() bool {
-	return r.get("Tus-Resumable") != "" || r.get("Upload-Complete") != ""
+	return r.Get("Tus-Resumable") != "" || r.Get("Upload-Complete") != ""
 }
 
 // readAhead reads as much of the body as it may. If that is all of it, the request gets a length.
@@ -49,8 +49,8 @@ func (p *bodyPump) readAhead() error {
 		return nil
 	}
 
-	if r := &c.bufs.req; r.expect { // the row is not asked, because it would have to wait for the body
-		r.expect = false
+	if r := &c.bufs.req; r.Expect { // the row is not asked, because it would have to wait for the body
+		r.Expect = false
 		r.Del("Expect")
 		p.awaitClient()
 		c.write([]byte("HTTP/1.1 100 Continue\r\n\r\n")) // fails as the read will
@@ -130,7 +130,7 @@ func (p *bodyPump) useWholeBody() {
 		return
 	}
 
-	bufs.req.chunked, bufs.req.length = false, p.total
+	bufs.req.Chunked, bufs.req.Length = false, p.total
 	if p.total <= maxInlineBody {
 		bufs.body, bufs.pump = bytes.Clone(p.held.last), nil
 		p.releaseHeld()
@@ -139,7 +139,7 @@ func (p *bodyPump) useWholeBody() {
 
 // sendHeld sends what readAhead has read, and the end of the body if that is part of it.
 func (p *bodyPump) sendHeld(buf []byte) (ended bool, err error) {
-	if p.holdsAll && p.c.bufs.req.chunked {
+	if p.holdsAll && p.c.bufs.req.Chunked {
 		p.held.rewind()
 	} else if p.holdsAll {
 		start := p.held.takeStart()

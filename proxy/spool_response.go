@@ -3,6 +3,8 @@ package proxy
 import (
 	"io"
 	"strings"
+
+	"orch/proxy/http1"
 )
 
 // With Service.Buffer, a response is spooled once its client has kept it waiting. The row then sends the rest at
@@ -15,7 +17,7 @@ const blockedSweeps = 3
 // offerSpooling lets the sweep spool the rest of the parsed response, if that could free its row.
 func (c *clientConn) offerSpooling(rc *upstreamConn) {
 	bufs := c.bufs
-	length := bufs.resp.bodyLength(bufs.req.method)
+	length := bufs.resp.BodyLength(bufs.req.Method)
 	if length == int64(bufs.respW-bufs.respR) || length > maxSpooled || !bufs.state.buffers() {
 		return
 	}
@@ -31,8 +33,8 @@ func (c *clientConn) offerSpooling(rc *upstreamConn) {
 
 // isLiveResponse reports whether the row should notice a slow client, so that it can skip events or a camera's frames.
 func (b *requestBuffers) isLiveResponse() bool {
-	return b.state.isStream || strings.HasPrefix(b.resp.get("Content-Type"), "multipart/x-mixed-replace") ||
-		equalFold(b.resp.get("X-Accel-Buffering"), "no") // as for nginx
+	return b.state.isStream || strings.HasPrefix(b.resp.Get("Content-Type"), "multipart/x-mixed-replace") ||
+		http1.EqualFold(b.resp.Get("X-Accel-Buffering"), "no") // as for nginx
 }
 
 // noteBlocked is called by each sweep that finds the response waiting for its client.

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 	"unicode"
+
+	"orch/proxy/http1"
 )
 
 // This file counts who sends a service's requests from outside. The counts exist only in memory.
@@ -29,10 +31,10 @@ type requestSender struct {
 	viaUntrustedProxy bool
 }
 
-func senderOf(peer *peerInfo, h *header) requestSender {
+func senderOf(peer *peerInfo, h *http1.Header) requestSender {
 	return requestSender{
-		addr: peer.clientAddr(h), agent: h.get("User-Agent"),
-		viaUntrustedProxy: !peer.isTrustedProxy() && h.get("X-Forwarded-For") != "",
+		addr: peer.clientAddr(h), agent: h.Get("User-Agent"),
+		viaUntrustedProxy: !peer.isTrustedProxy() && h.Get("X-Forwarded-For") != "",
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"orch/proxy/http1"
 )
 
 // originSampleInterval is the least time between two samples of a service.
@@ -57,9 +59,9 @@ func (rs *requestState) sampleOrigin(code int) {
 
 // isForwardedAsHTTPS reports whether the container was told that the client uses HTTPS.
 func (rs *requestState) isForwardedAsHTTPS() bool {
-	proto := rs.header.get("X-Forwarded-Proto")
+	proto := rs.header.Get("X-Forwarded-Proto")
 	if proto != "" && (rs.peer.isTrustedProxy() || rs.peer.isTrustedCaller()) {
-		return equalFold(proto, "https")
+		return http1.EqualFold(proto, "https")
 	}
 	return rs.peer.scheme == "https"
 }

@@ -130,17 +130,17 @@ func (rs *requestState) clientLeftAt() time.Time {
 
 // wantsEvents reports whether the request is for server-sent events, whose header may come with the first event.
 func (rs *requestState) wantsEvents() bool {
-	return rs.header != nil && rs.header.get("Accept") == "text/event-stream"
+	return rs.header != nil && rs.header.Get("Accept") == "text/event-stream"
 }
 
 func (rs *requestState) isGRPC() bool {
-	return rs.header != nil && strings.HasPrefix(rs.header.get("Content-Type"), "application/grpc")
+	return rs.header != nil && strings.HasPrefix(rs.header.Get("Content-Type"), "application/grpc")
 }
 
 // mayStaySilent reports whether the request may be for a stream that has had nothing to send.
 func (rs *requestState) mayStaySilent() bool {
 	if rs.isGRPC() {
-		return rs.header.get("Grpc-Timeout") == ""
+		return rs.header.Get("Grpc-Timeout") == ""
 	}
 	return rs.wantsEvents()
 }

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"orch/proxy/http1"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -467,7 +468,7 @@ func TestWhoIsAtFaultDuringAnUpload(t *testing.T) {
 		for name, c := range map[string]struct {
 			reads, size int64
 			silence     time.Duration
-			header      *header
+			header      *http1.Header
 			response    *localResponse
 			client      bool
 		}{

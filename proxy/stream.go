@@ -1,6 +1,10 @@
 package proxy
 
-import "strings"
+import (
+	"strings"
+
+	"orch/proxy/http1"
+)
 
 // isEventStream reports whether contentType is that of server-sent events.
 func isEventStream(contentType string) bool {
@@ -44,24 +48,22 @@ const webSocket = "websocket"
 // upgradeAllowed reports whether a request without a body may ask the container to switch to
 // protocol, which is the value of its Upgrade header. A list of protocols is never passed on.
 func upgradeAllowed(method, protocol string) bool {
-	if equalFold(protocol, webSocket) {
+	if http1.EqualFold(protocol, webSocket) {
 		return method == "GET" // RFC 6455, 4.1
 	}
 	name, version, versioned := strings.Cut(protocol, "/")
-	if !isProtocolToken(name) || (versioned && !isProtocolToken(version)) {
+	if !http1.IsToken(name) || (versioned && !http1.IsToken(version)) {
 		return false
 	}
 	return (method == "GET" || method == "POST") && !carriesHTTP(name)
 }
-
-func isProtocolToken(s string) bool { return s != "" && allInClass([]byte(s), isToken) }
 
 // carriesHTTP reports whether a protocol is a transport for more HTTP requests. Those would reach
 // the container without passing routes, limits and the block on internal paths.
 func carriesHTTP(name string) bool {
 	// Prefixes, because servers accept drafts and variants such as h2c-14 and HTTP-draft-04.
 	for _, prefix := range [...]string{"h2", "h3", "http", "spdy", "tls", "ssl"} {
-		if len(name) >= len(prefix) && equalFold(name[:len(prefix)], prefix) {
+		if len(name) >= len(prefix) && http1.EqualFold(name[:len(prefix)], prefix) {
 			return true
 		}
 	}
@@ -69,9 +71,9 @@ func carriesHTTP(name string) bool {
 }
 
 // appendUpgrade appends the headers that request or confirm a switch of protocols.
-func (h *header) appendUpgrade(b []byte) []byte {
-	if equalFold(h.protocol, webSocket) {
+func appendUpgrade(b, protocol []byte) []byte {
+	if http1.EqualFold(protocol, webSocket) {
 		return append(b, "Connection: Upgrade\r\nUpgrade: websocket\r\n"...)
 	}
-	return appendField(append(b, "Connection: Upgrade\r\n"...), "Upgrade", h.protocol)
+	return http1.AppendField(append(b, "Connection: Upgrade\r\n"...), "Upgrade", protocol)
 }

@@ -21,6 +21,8 @@ import (
 
 	"golang.org/x/net/http2"
 	"golang.org/x/sys/unix"
+
+	"orch/proxy/http1"
 )
 
 // http2Upstream is one request to a row that uses HTTP/2, in the form of a connection, so that it is forwarded
@@ -117,7 +119,7 @@ func (u *http2Upstream) exactURL(host, target string) *url.URL {
 func announcedTrailers(h http.Header) (trailers http.Header) {
 	for name := range strings.SplitSeq(strings.Join(h["Trailer"], ","), ",") {
 		name = strings.TrimSpace(name)
-		if !forwardsTrailer(name) {
+		if !http1.ForwardsTrailer(name) {
 			continue
 		}
 		if trailers == nil {
@@ -162,7 +164,7 @@ func (u *http2Upstream) exchange(sent chan<- error) {
 
 // chooseFraming sets or removes Content-Length, which decides how an HTTP/1.1 client gets the body.
 func (u *http2Upstream) chooseFraming(response *http.Response) {
-	if u.request.Method == http.MethodHead || statusForbidsBody(response.StatusCode) {
+	if u.request.Method == http.MethodHead || http1.StatusForbidsBody(response.StatusCode) {
 		return
 	}
 
@@ -186,7 +188,7 @@ func appendFieldLines(b []byte, h http.Header) []byte {
 	for name, values := range h {
 		for _, value := range values {
 			if name != "Transfer-Encoding" { // it means nothing in HTTP/2
-				b = appendField(b, name, unsafeBytes(value))
+				b = http1.AppendField(b, name, unsafeBytes(value))
 			}
 		}
 	}
@@ -231,7 +233,7 @@ func (u *http2Upstream) Read(b []byte) (int, error) {
 
 // readTrailers waits for the end of a response whose body has been read, and returns the field lines after it.
 func (u *http2Upstream) readTrailers() ([]byte, error) {
-	if statusForbidsBody(u.response.StatusCode) { // net/http would miss the body whose length a 304 states
+	if http1.StatusForbidsBody(u.response.StatusCode) { // net/http would miss the body whose length a 304 states
 		u.awaitEnd()
 		return nil, nil
 	}
@@ -242,7 +244,7 @@ func (u *http2Upstream) readTrailers() ([]byte, error) {
 
 	trailers := u.response.Trailer
 	if !isGRPCType(u.response.Header.Get("Content-Type")) { // those of gRPC are the application's metadata
-		maps.DeleteFunc(trailers, func(name string, _ []string) bool { return !forwardsTrailer(name) })
+		maps.DeleteFunc(trailers, func(name string, _ []string) bool { return !http1.ForwardsTrailer(name) })
 	}
 	return appendFieldLines(nil, trailers), nil
 }
@@ -330,7 +332,7 @@ func (p *Proxy) newH2CTransport() *http.Transport {
 		IdleConnTimeout:        upstreamIdleTimeout,
 		ExpectContinueTimeout:  continueTimeout,
 		DisableCompression:     true, // forward the client's Accept-Encoding unchanged
-		MaxResponseHeaderBytes: maxHeaderBytes,
+		MaxResponseHeaderBytes: http1.MaxHeaderBytes,
 	}
 }
 

@@ -17,6 +17,8 @@ import (
 	"google.golang.org/grpc/interop/grpc_testing"
 	"google.golang.org/grpc/metadata"
 	grpcstatus "google.golang.org/grpc/status"
+
+	"orch/proxy/http1"
 )
 
 // TestCompleteBodyDoesNotWaitForTheEndOfItsStream has a container that goes on working after its response.
@@ -74,7 +76,7 @@ func (s trailerServer) EmptyCall(ctx context.Context, _ *grpc_testing.Empty) (*g
 
 // gRPC's trailers are the application's metadata, so the limits and the filter for other trailers do not apply.
 func TestGRPCTrailersPassUnchanged(t *testing.T) {
-	large := strings.Repeat("x", 3*maxTrailer/2)
+	large := strings.Repeat("x", 3*http1.MaxTrailer/2)
 	sent := metadata.Pairs("details", large, "x-request-id", "7", "location", "eu")
 
 	for _, sentErr := range []error{nil, grpcstatus.Error(codes.Aborted, large)} {

@@ -53,7 +53,7 @@ func (s *service) keepsConns(u *upstream, now int64) bool {
 // noteStrayBytes is called when a row has sent something that belongs to no response.
 func (c *clientConn) noteStrayBytes(rc *upstreamConn) {
 	rc.singleUse = true
-	if c.bufs.req.method != "HEAD" { // its connection is never kept; see prepareAttempt
+	if c.bufs.req.Method != "HEAD" { // its connection is never kept; see prepareAttempt
 		c.distrust(rc.row)
 	}
 }

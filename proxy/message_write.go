@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"strconv"
 	"time"
+
+	"orch/proxy/http1"
 )
 
 // Outgoing headers are always rebuilt from the parsed form.
@@ -24,85 +26,65 @@ func appendRequestID(b []byte) []byte {
 	return b
 }
 
-func appendField(b []byte, name string, value []byte) []byte {
-	b = append(b, name...)
-	b = append(b, ": "...)
-	b = append(b, value...)
-	return append(b, "\r\n"...)
-}
-
-func (f *headerField) append(b []byte) []byte {
-	b = append(b, f.name...)
-	b = append(b, ": "...)
-	b = append(b, f.value...)
-	return append(b, "\r\n"...)
-}
-
 // append appends the request header to send upstream.
 func (r *request) append(b []byte, peer *peerInfo) []byte {
-	b = append(b, r.method...)
+	b = append(b, r.Method...)
 	b = append(b, ' ')
 	b = r.appendTarget(b)
 	b = append(b, " HTTP/1.1\r\nHost: "...)
-	b = append(b, r.host...)
+	b = append(b, r.Host...)
 	b = append(b, "\r\n"...)
 
-	for i := range r.fields {
-		f := &r.fields[i]
+	for i := range r.Fields {
+		f := &r.Fields[i]
 		switch {
-		case f.drop:
-		case f.id == fieldOther, f.id == fieldDate, f.id == fieldMaxForwards && !r.usesMaxForwards(),
-			f.id == fieldTrailer && r.chunked,
-			f.id == fieldExpect && !r.hasNoBody() && r.minor == 1:
-			b = f.append(b)
+		case f.Drop:
+		case f.ID == http1.FieldOther, f.ID == http1.FieldDate, f.ID == http1.FieldMaxForwards && !r.UsesMaxForwards(),
+			f.ID == http1.FieldTrailer && r.Chunked,
+			f.ID == http1.FieldExpect && !r.HasNoBody() && r.Minor == 1:
+			b = f.Append(b)
 		}
 	}
 
 	b = r.appendForwarding(b, peer)
 	if r.stripLen > 0 {
-		b = appendField(b, forwardedPrefixHeader, r.target[:r.stripLen])
+		b = http1.AppendField(b, forwardedPrefixHeader, r.Target[:r.stripLen])
 	}
 
 	b = append(b, "X-Request-Id: "...)
-	if r.id == nil {
-		r.id = appendRequestID(r.idBuf[:0])
+	if r.ID == nil {
+		r.ID = appendRequestID(r.idBuf[:0])
 	}
-	b = append(b, r.id...)
+	b = append(b, r.ID...)
 	b = append(b, "\r\n"...)
 
-	if r.usesMaxForwards() && r.maxForwards >= 0 {
+	if r.UsesMaxForwards() && r.MaxForwards >= 0 {
 		b = append(b, "Max-Forwards: "...)
-		b = strconv.AppendInt(b, r.maxForwards-1, 10)
+		b = strconv.AppendInt(b, r.MaxForwards-1, 10)
 		b = append(b, "\r\n"...)
 	}
 
 	switch {
-	case r.chunked:
+	case r.Chunked:
 		b = append(b, "Transfer-Encoding: chunked\r\n"...)
-	case r.length >= 0:
-		b = appendLength(b, r.length)
+	case r.Length >= 0:
+		b = http1.AppendLength(b, r.Length)
 	}
 
 	// A server that is told to close does so even if it has not read the body. Its kernel then resets the
 	// connection, and drops the end of the response.
-	asksToClose := r.singleUse && r.hasNoBody()
+	asksToClose := r.singleUse && r.HasNoBody()
 	switch {
 	case r.wantsUpgrade():
-		b = r.appendUpgrade(b)
-	case asksToClose && r.trailers: // Puma and gunicorn do not find "close" in a list, but the proxy closes too
+		b = appendUpgrade(b, r.Protocol)
+	case asksToClose && r.Trailers: // Puma and gunicorn do not find "close" in a list, but the proxy closes too
 		b = append(b, "Connection: TE, close\r\nTE: trailers\r\n"...)
 	case asksToClose:
 		b = append(b, "Connection: close\r\n"...)
-	case r.trailers:
+	case r.Trailers:
 		b = append(b, "Connection: TE\r\nTE: trailers\r\n"...)
 	}
 
-	return append(b, "\r\n"...)
-}
-
-func appendLength(b []byte, n int64) []byte {
-	b = append(b, "Content-Length: "...)
-	b = strconv.AppendInt(b, n, 10)
 	return append(b, "\r\n"...)
 }
 
@@ -117,35 +99,34 @@ const (
 // append appends the response header for the client that sent r. after is ignored for a 1xx response.
 func (re *response) append(b []byte, r *request, state *requestState, after afterResponse) []byte {
 	b = append(b, "HTTP/1.1 "...)
-	b = strconv.AppendInt(b, int64(re.code), 10)
+	b = strconv.AppendInt(b, int64(re.Code), 10)
 	b = append(b, ' ')
-	b = append(b, re.reason...)
+	b = append(b, re.Reason...)
 	b = append(b, "\r\n"...)
-	if re.code >= 200 && !re.hasDate {
+	if re.Code >= 200 && !re.HasDate {
 		b = appendDate(b)
 	}
 
-	for i := range re.fields {
-		f := &re.fields[i]
+	for i := range re.Fields {
+		f := &re.Fields[i]
 		switch {
-		case f.drop, len(state.service.Headers) > 0 && state.service.overridesHeader(f.name):
-		case f.id == fieldOther, f.id >= fieldExpect && f.id <= fieldRequestID,
-			f.id == fieldTrailer && re.length < 0 && r.acceptsTrailers():
-			b = f.append(b)
+		case f.Drop, len(state.service.Headers) > 0 && state.service.overridesHeader(f.Name):
+		case f.ID.PassesInResponse(), f.ID == http1.FieldTrailer && re.Length < 0 && r.acceptsTrailers():
+			b = f.Append(b)
 		}
 	}
 
-	if state.service.sticky != nil && (re.code >= 200 || re.code == 101) {
+	if state.service.sticky != nil && (re.Code >= 200 || re.Code == 101) {
 		b = state.appendStickyCookie(b)
 	}
-	if state.loginFields != "" && (re.code >= 200 || re.code == 101) {
+	if state.loginFields != "" && (re.Code >= 200 || re.Code == 101) {
 		b = append(b, state.loginFields...)
 	}
 
-	if re.code == 101 {
-		return append(re.appendUpgrade(b), "\r\n"...)
+	if re.Code == 101 {
+		return append(appendUpgrade(b, re.Protocol), "\r\n"...)
 	}
-	if re.code < 200 {
+	if re.Code < 200 {
 		return append(b, "\r\n"...)
 	}
 
@@ -155,18 +136,18 @@ func (re *response) append(b []byte, r *request, state *requestState, after afte
 	}
 
 	switch {
-	case re.code == 204:
-	case re.length >= 0 && !re.compressed:
-		b = appendLength(b, re.length)
-	case re.hasNoBody(r.method), r.http2:
-	case r.minor == 1:
+	case re.Code == 204:
+	case re.Length >= 0 && !re.compressed:
+		b = http1.AppendLength(b, re.Length)
+	case re.HasNoBody(r.Method), r.http2:
+	case r.Minor == 1:
 		b = append(b, "Transfer-Encoding: chunked\r\n"...)
 	}
 
 	switch {
 	case after == thenClose:
 		b = append(b, "Connection: close\r\n"...)
-	case r.minor == 0:
+	case r.Minor == 0:
 		b = append(b, "Connection: keep-alive\r\n"...)
 	}
 
@@ -201,12 +182,12 @@ func (r *localResponse) append(b []byte, req *request, after afterResponse) []by
 	switch {
 	case after == thenClose:
 		b = append(b, "Connection: close\r\n"...)
-	case req.minor == 0:
+	case req.Minor == 0:
 		b = append(b, "Connection: keep-alive\r\n"...)
 	}
 
 	b = append(b, "\r\n"...)
-	if req != nil && req.method == "HEAD" {
+	if req != nil && req.Method == "HEAD" {
 		return b // a body would be read as the next response
 	}
 
@@ -218,10 +199,10 @@ func (r *localResponse) appendFields(b []byte, browser bool) (_, body []byte) {
 	fields, body := r.content(browser)
 	b = append(appendDate(b), fields...)
 	if r.location != "" {
-		b = appendField(b, "Location", unsafeBytes(r.location))
+		b = http1.AppendField(b, "Location", unsafeBytes(r.location))
 	}
 
-	b = appendLength(b, int64(len(body)))
+	b = http1.AppendLength(b, int64(len(body)))
 	if r.retryAfter() {
 		b = append(b, "Retry-After: 1\r\n"...)
 	}

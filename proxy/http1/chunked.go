@@ -1,33 +1,35 @@
-package proxy
+package http1
 
 import "bytes"
 
-// chunkReader incrementally decodes a chunked body (RFC 9112, 7.1). It does not buffer body data.
-type chunkReader struct {
+// ChunkReader incrementally decodes a chunked body (RFC 9112, 7.1). It does not buffer body data.
+type ChunkReader struct {
 	state      chunkState
 	remaining  int64 // bytes left in the current chunk
 	overhead   int64 // non-body bytes beyond what the chunks need
 	lineLen    int   // bytes of the current line so far
 	trailerLen int   // bytes of the trailer section so far
 	digits     int
-	trailers   []byte // trailer lines to forward, including line endings
+	Trailers   []byte // trailer lines to forward, including line endings
 	// lenient accepts spaces after a size, bare LF line endings and invalid trailers. It is only for responses.
 	lenient   bool
-	malformed bool // the body has needed that
+	Malformed bool // the body has needed that
 }
 
-func (c *chunkReader) done() bool { return c.state == chunksDone }
+func (c *ChunkReader) done() bool { return c.state == chunksDone }
 
-func (c *chunkReader) reset() { *c = chunkReader{trailers: c.trailers[:0]} }
+// Reset prepares for the body of a request.
+func (c *ChunkReader) Reset() { *c = ChunkReader{Trailers: c.Trailers[:0]} }
 
-func (c *chunkReader) resetForResponse() {
-	c.reset()
+// ResetForResponse prepares for the body of a response, which may have harmless defects.
+func (c *ChunkReader) ResetForResponse() {
+	c.Reset()
 	c.lenient = true
 }
 
 // tolerate reports whether a defect that leaves the end of the body unambiguous may be ignored.
-func (c *chunkReader) tolerate() bool {
-	c.malformed = c.lenient
+func (c *ChunkReader) tolerate() bool {
+	c.Malformed = c.lenient
 	return c.lenient
 }
 
@@ -49,16 +51,16 @@ const (
 
 // Limits on a chunked body.
 const (
-	maxChunkLine     = 256      // bytes of a chunk's size and extensions
+	MaxChunkLine     = 256      // bytes of a chunk's size and extensions
 	maxChunkOverhead = 16 << 10 // total bytes of extensions, after an allowance per chunk of 16 plus twice its data
-	maxTrailer       = 8 << 10  // bytes of the trailer section
+	MaxTrailer       = 8 << 10  // bytes of the trailer section
 	maxChunk         = 1 << 50  // bytes of a chunk
 )
 
-// next decodes the start of b. It returns body data, which may be empty, the number of bytes
+// Next decodes the start of b. It returns body data, which may be empty, the number of bytes
 // consumed, and whether the body is complete. A trailer line is only consumed once b holds all of
 // it.
-func (c *chunkReader) next(b []byte) (data []byte, consumed int, done bool, err error) {
+func (c *ChunkReader) Next(b []byte) (data []byte, consumed int, done bool, err error) {
 	for i := 0; i < len(b); {
 		switch c.state {
 		case inData:
@@ -71,8 +73,8 @@ func (c *chunkReader) next(b []byte) (data []byte, consumed int, done bool, err 
 		case inTrailer:
 			end := bytes.IndexByte(b[i:], '\n')
 			if end < 0 {
-				if len(b)-i > maxTrailer {
-					return nil, i, false, errChunk
+				if len(b)-i > MaxTrailer {
+					return nil, i, false, ErrChunk
 				}
 				return nil, i, false, nil
 			}
@@ -99,16 +101,16 @@ func (c *chunkReader) next(b []byte) (data []byte, consumed int, done bool, err 
 }
 
 // addTrailer consumes one line of the trailer section, with its line ending.
-func (c *chunkReader) addTrailer(line []byte) error {
+func (c *ChunkReader) addTrailer(line []byte) error {
 	c.trailerLen += len(line)
-	if c.trailerLen > maxTrailer {
-		return errChunk
+	if c.trailerLen > MaxTrailer {
+		return ErrChunk
 	}
 	if !bytes.HasSuffix(line, []byte("\r\n")) && !c.tolerate() {
-		return errChunk
+		return ErrChunk
 	}
 
-	line = withoutLineEnding(line)
+	line = WithoutLineEnding(line)
 	if len(line) == 0 {
 		c.state = chunksDone
 		return nil
@@ -119,16 +121,16 @@ func (c *chunkReader) addTrailer(line []byte) error {
 		return err
 	}
 	if allowed {
-		c.trailers = append(append(c.trailers, line...), "\r\n"...)
+		c.Trailers = append(append(c.Trailers, line...), "\r\n"...)
 	}
 	return nil
 }
 
 // step consumes one framing byte between the data of two chunks.
-func (c *chunkReader) step(x byte) error {
+func (c *ChunkReader) step(x byte) error {
 	c.lineLen++
-	if c.lineLen > maxChunkLine {
-		return errChunk
+	if c.lineLen > MaxChunkLine {
+		return ErrChunk
 	}
 
 	isBareLF := x == '\n' && c.state != sizeLF && c.state != dataLF
@@ -143,14 +145,14 @@ func (c *chunkReader) step(x byte) error {
 		if v := unhex(x); v >= 0 {
 			c.digits++
 			if c.remaining > maxChunk>>4 || c.digits > 16 {
-				return errChunk
+				return ErrChunk
 			}
 			c.remaining = c.remaining<<4 | int64(v)
 			return nil
 		}
 
 		if c.digits == 0 {
-			return errChunk
+			return ErrChunk
 		}
 		return c.endSize(x)
 	case afterSize:
@@ -159,12 +161,12 @@ func (c *chunkReader) step(x byte) error {
 		return c.skipExtension(x)
 	case sizeLF:
 		if x != '\n' {
-			return errChunk
+			return ErrChunk
 		}
 
 		c.overhead = max(c.overhead+int64(c.lineLen)-16-2*c.remaining, 0)
 		if c.overhead > maxChunkOverhead {
-			return errChunk
+			return ErrChunk
 		}
 
 		c.lineLen, c.digits = 0, 0
@@ -174,12 +176,12 @@ func (c *chunkReader) step(x byte) error {
 		}
 	case dataCR:
 		if x != '\r' {
-			return errChunk
+			return ErrChunk
 		}
 		c.state = dataLF
 	case dataLF:
 		if x != '\n' {
-			return errChunk
+			return ErrChunk
 		}
 		c.state, c.lineLen = inSize, 0
 	}
@@ -188,7 +190,7 @@ func (c *chunkReader) step(x byte) error {
 }
 
 // endSize consumes a byte after the digits of a chunk's size.
-func (c *chunkReader) endSize(x byte) error {
+func (c *ChunkReader) endSize(x byte) error {
 	switch {
 	case x == '\r':
 		c.state = sizeLF
@@ -197,19 +199,19 @@ func (c *chunkReader) endSize(x byte) error {
 	case (x == ' ' || x == '\t') && c.tolerate():
 		c.state = afterSize
 	default:
-		return errChunk
+		return ErrChunk
 	}
 	return nil
 }
 
 // skipExtension consumes one byte of a chunk extension. Extensions are ignored, but quoted strings
 // must be tracked because they may contain delimiters.
-func (c *chunkReader) skipExtension(x byte) error {
+func (c *ChunkReader) skipExtension(x byte) error {
 	switch {
 	case x == '\r' && c.state == inExtension:
 		c.state = sizeLF
 	case isForbiddenControl(x):
-		return errChunk
+		return ErrChunk
 	case c.state == inEscape:
 		c.state = inQuoted
 	case c.state == inQuoted && x == '\\':
@@ -227,37 +229,25 @@ func (c *chunkReader) skipExtension(x byte) error {
 func trailerAllowed(line []byte) (allowed bool, err error) {
 	colon := bytes.IndexByte(line, ':')
 	if colon < 1 || !allInClass(line[:colon], isToken) || !validFieldValue(line[colon+1:]) {
-		return false, errChunk
+		return false, ErrChunk
 	}
 	n := line[:colon]
-	if classifyField(n) != fieldOther || isEssentialField(n) {
+	if ClassifyField(n) != FieldOther || IsEssentialField(n) {
 		return false, nil
 	}
 	for _, s := range [...]string{
 		"content-encoding", "content-type", "content-range", "cache-control", "max-forwards", "set-cookie", "age",
 		"date", "location", "retry-after", "vary", "warning", "expires",
 	} {
-		if equalFold(n, s) {
+		if EqualFold(n, s) {
 			return false, nil
 		}
 	}
 	return !bytes.HasPrefix(bytes.ToLower(n), []byte("if-")), nil
 }
 
-// appendChunk appends data, unless it is empty, because that would end the body.
-func appendChunk(b, data []byte) []byte {
-	if len(data) == 0 {
-		return b
-	}
-	b = appendHex(b, uint64(len(data)))
-	b = append(b, "\r\n"...)
-	b = append(b, data...)
-	return append(b, "\r\n"...)
-}
-
-// appendLastChunk ends a chunked body. trailers are field lines.
-func appendLastChunk(b, trailers []byte) []byte {
-	b = append(b, "0\r\n"...)
-	b = append(b, trailers...)
-	return append(b, "\r\n"...)
+// ForwardsTrailer reports whether a trailer of that name may be forwarded.
+func ForwardsTrailer(name string) bool {
+	allowed, _ := trailerAllowed([]byte(name + ":"))
+	return allowed && IsToken(name)
 }

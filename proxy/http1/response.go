@@ -1,4 +1,4 @@
-package proxy
+package http1
 
 import (
 	"bytes"
@@ -6,18 +6,17 @@ import (
 	"strconv"
 )
 
-// response is a parsed response header. Its slices point into the upstream read buffer.
-type response struct {
-	header
-	code       int
-	reason     []byte
-	compressed bool // the proxy compresses the body, so length does not apply to the client
+// Response is a parsed response header. Its slices point into the upstream read buffer.
+type Response struct {
+	Header
+	Code   int
+	Reason []byte
 }
 
-var responseLimits = headerLimits{size: maxHeaderBytes, fields: maxResponseFields}
+var responseLimits = Limits{Size: MaxHeaderBytes, Fields: MaxResponseFields}
 
-// parse parses a complete response header, and repairs it if necessary.
-func (re *response) parse(b []byte) error {
+// Parse parses a complete response header, and repairs it if necessary.
+func (re *Response) Parse(b []byte) error {
 	err := re.parseStrictly(b)
 	if err == nil {
 		return nil
@@ -31,18 +30,18 @@ func (re *response) parse(b []byte) error {
 		return err
 	}
 
-	re.connClose = true
+	re.ConnClose = true
 	return nil
 }
 
-func (re *response) parseStrictly(b []byte) error {
-	re.limits = &responseLimits
+func (re *Response) parseStrictly(b []byte) error {
+	re.Limits = &responseLimits
 	re.reset()
-	*re = response{header: re.header}
+	*re = Response{Header: re.Header}
 
 	end := bytes.IndexByte(b, '\n')
 	if end < 1 || b[end-1] != '\r' {
-		return errResponseStatus
+		return ErrResponseStatus
 	}
 	if err := re.parseStatusLine(b[:end-1]); err != nil {
 		return err
@@ -56,29 +55,29 @@ func (re *response) parseStrictly(b []byte) error {
 	}
 
 	// Some servers send the body that such a response announces, and it may come late.
-	if statusForbidsBody(re.code) && (re.chunked || re.length > 0) {
-		re.connClose = true
+	if StatusForbidsBody(re.Code) && (re.Chunked || re.Length > 0) {
+		re.ConnClose = true
 	}
 	return nil
 }
 
-func (re *response) parseStatusLine(line []byte) error {
+func (re *Response) parseStatusLine(line []byte) error {
 	if len(line) < 12 || !isHTTP1Version(unsafeString(line[:8])) {
-		return errResponseStatus
+		return ErrResponseStatus
 	}
 	if line[8] != ' ' || (len(line) > 12 && line[12] != ' ') { // the spaces around the status code
-		return errResponseStatus
+		return ErrResponseStatus
 	}
 
-	re.minor = line[7] - '0'
+	re.Minor = line[7] - '0'
 	code, ok := parseDecimal(line[9:12])
 	if !ok || code < 100 || !validFieldValue(line) {
-		return errResponseStatus
+		return ErrResponseStatus
 	}
 
-	re.code = int(code)
+	re.Code = int(code)
 	if len(line) > 13 {
-		re.reason = line[13:]
+		re.Reason = line[13:]
 	}
 	return nil
 }
@@ -86,50 +85,51 @@ func (re *response) parseStatusLine(line []byte) error {
 // asResponseError translates an error of the header parser, which speaks of requests.
 func asResponseError(err error) error {
 	switch err {
-	case errTooManyFields:
-		return errResponseTooLarge
-	case errBothLengths:
-		return errResponseTwoEnds
-	case errConnectionHeader, errTooManyOptions:
-		return errResponseConnField
+	case ErrTooManyFields:
+		return ErrResponseTooLarge
+	case ErrBothLengths:
+		return ErrResponseTwoEnds
+	case ErrConnectionHeader, ErrTooManyOptions:
+		return ErrResponseConnField
 	}
-	return errResponseFraming
+	return ErrResponseFraming
 }
 
-// hasNoBody reports whether the response to the given method has no body (RFC 9112, 6.3).
-func (re *response) hasNoBody(method string) bool {
-	return method == "HEAD" || statusForbidsBody(re.code) || re.length == 0
+// HasNoBody reports whether the response to the given method has no body (RFC 9112, 6.3).
+func (re *Response) HasNoBody(method string) bool {
+	return method == "HEAD" || StatusForbidsBody(re.Code) || re.Length == 0
 }
 
-// bodyLength returns the length of the body that follows the header, or a negative number if it is unknown.
-func (re *response) bodyLength(method string) int64 {
-	if re.hasNoBody(method) {
+// BodyLength returns the length of the body that follows the header, or a negative number if it is unknown.
+func (re *Response) BodyLength(method string) int64 {
+	if re.HasNoBody(method) {
 		return 0
 	}
-	return re.length
+	return re.Length
 }
 
 func isHTTP1Version(s string) bool { return s == "HTTP/1.1" || s == "HTTP/1.0" }
 
-func statusForbidsBody(code int) bool { return code < 200 || code == 204 || code == 304 }
+// StatusForbidsBody reports whether a response with that status code never has a body.
+func StatusForbidsBody(code int) bool { return code < 200 || code == 204 || code == 304 }
 
-// endsAtEOF reports whether a body lasts until the upstream closes the connection.
-func (re *response) endsAtEOF() bool { return !re.chunked && re.length < 0 }
+// EndsAtEOF reports whether a body lasts until the upstream closes the connection.
+func (re *Response) EndsAtEOF() bool { return !re.Chunked && re.Length < 0 }
 
-// reusable reports whether the upstream connection can carry another request.
-func (re *response) reusable() bool {
-	if re.minor == 0 {
-		return re.connKeepAlive && !re.connClose
+// Reusable reports whether the upstream connection can carry another request.
+func (re *Response) Reusable() bool {
+	if re.Minor == 0 {
+		return re.connKeepAlive && !re.ConnClose
 	}
-	return !re.connClose
+	return !re.ConnClose
 }
 
 // Browsers and other proxies accept many malformed responses, so applications send them unnoticed. The proxy
 // accepts one if its end is unambiguous. That is safe, because the client gets a rewritten header and framing,
 // and the connection to the row carries no further request.
 
-// scanResponseHeader is like scanHeader, but a line may also end in a bare LF.
-func scanResponseHeader(b []byte, from int) (end, next int) {
+// ScanResponseHeader is like scanHeader, but a line may also end in a bare LF.
+func ScanResponseHeader(b []byte, from int) (end, next int) {
 	for {
 		i := bytes.IndexByte(b[from:], '\n')
 		if i < 0 {
@@ -142,36 +142,36 @@ func scanResponseHeader(b []byte, from int) (end, next int) {
 	}
 }
 
-// checkResponseStart rejects another protocol by its first bytes, because it may never send an empty line.
-func checkResponseStart(b []byte) error {
+// CheckResponseStart rejects another protocol by its first bytes, because it may never send an empty line.
+func CheckResponseStart(b []byte) error {
 	const prefix = "HTTP/"
 	if n := min(len(b), len(prefix)); string(b[:n]) == prefix[:n] {
 		return nil
 	}
 	if b[0] == 0 { // the length of a short frame, such as SETTINGS
-		return errResponseHTTP2
+		return ErrResponseHTTP2
 	}
-	return errResponseNotHTTP
+	return ErrResponseNotHTTP
 }
 
 // repairResponseHeader rewrites a complete header as RFC 9112 asks of a proxy, and leaves out the lines that are
 // no fields. It does not repair a field that frames a body, because its meaning would be a guess.
 func repairResponseHeader(header []byte) ([]byte, error) {
 	statusLine, fields, _ := bytes.Cut(header, []byte("\n"))
-	out, code := repairStatusLine(withoutLineEnding(statusLine))
+	out, code := repairStatusLine(WithoutLineEnding(statusLine))
 
 	for _, field := range splitFoldedFields(fields) {
-		if statusForbidsBody(code) && mentionsFraming(field) {
+		if StatusForbidsBody(code) && mentionsFraming(field) {
 			continue
 		}
 
 		name, value, hasColon := bytes.Cut(field, []byte(":"))
-		name = trimOWS(name)
+		name = TrimOWS(name)
 		repaired := append(bytes.Clone(name), ':')
-		repaired = append(repaired, replaceControls(value)...)
+		repaired = append(repaired, ReplaceControls(value)...)
 
 		if !bytes.Equal(repaired, field) && mentionsFraming(field) {
-			return nil, errResponseFraming
+			return nil, ErrResponseFraming
 		}
 		if hasColon && len(name) > 0 && allInClass(name, isToken) {
 			out = append(out, repaired...)
@@ -185,12 +185,12 @@ func repairResponseHeader(header []byte) ([]byte, error) {
 // repairStatusLine returns the line with single spaces around its status code, and with its line ending.
 func repairStatusLine(line []byte) (repaired []byte, code int) {
 	version, rest, _ := bytes.Cut(line, []byte(" "))
-	rest = trimOWS(rest)
+	rest = TrimOWS(rest)
 	reason := bytes.TrimLeft(rest, "0123456789")
 	digits := rest[:len(rest)-len(reason)]
 
 	code, _ = strconv.Atoi(string(digits)) // the parser rejects what is no status code
-	return fmt.Appendf(nil, "%s %s %s\r\n", version, digits, replaceControls(trimOWS(reason))), code
+	return fmt.Appendf(nil, "%s %s %s\r\n", version, digits, ReplaceControls(TrimOWS(reason))), code
 }
 
 // splitFoldedFields returns each field with its continuation lines, and without its last line ending.
@@ -203,18 +203,19 @@ func splitFoldedFields(b []byte) (fields [][]byte) {
 			continue
 		}
 
-		fields = append(fields, withoutLineEnding(b[start:end]))
+		fields = append(fields, WithoutLineEnding(b[start:end]))
 		start = end
 	}
 	return fields
 }
 
-func withoutLineEnding(line []byte) []byte {
+// WithoutLineEnding removes a final LF or CRLF.
+func WithoutLineEnding(line []byte) []byte {
 	return bytes.TrimSuffix(bytes.TrimSuffix(line, []byte("\n")), []byte("\r"))
 }
 
-// replaceControls returns a copy of b with a space for each control byte (RFC 9110, 5.5).
-func replaceControls(b []byte) []byte {
+// ReplaceControls returns a copy of b with a space for each control byte (RFC 9110, 5.5).
+func ReplaceControls(b []byte) []byte {
 	out := bytes.Clone(b)
 	for i, c := range out {
 		if isForbiddenControl(c) {
@@ -228,8 +229,8 @@ func replaceControls(b []byte) []byte {
 func mentionsFraming(field []byte) bool {
 	lines := bytes.FieldsFunc(field, func(r rune) bool { return r == '\r' || r == '\n' })
 	for _, line := range lines {
-		name, _, _ := bytes.Cut(replaceControls(line), []byte(":"))
-		if name = trimOWS(name); equalFold(name, "content-length") || equalFold(name, "transfer-encoding") {
+		name, _, _ := bytes.Cut(ReplaceControls(line), []byte(":"))
+		if name = TrimOWS(name); EqualFold(name, "content-length") || EqualFold(name, "transfer-encoding") {
 			return true
 		}
 	}

@@ -1,8 +1,10 @@
-package proxy
+package http1
 
 import (
 	"encoding/binary"
 	"math/bits"
+	"strings"
+	"unsafe"
 )
 
 // Byte classes. They allow only what RFC 9110 and RFC 9112 allow.
@@ -63,8 +65,8 @@ func validFieldValue(b []byte) bool {
 // isForbiddenControl reports whether c is a control byte other than tab.
 func isForbiddenControl(c byte) bool { return (c < ' ' && c != '\t') || c == 0x7f }
 
-// trimOWS removes leading and trailing spaces and tabs.
-func trimOWS(b []byte) []byte {
+// TrimOWS removes leading and trailing spaces and tabs.
+func TrimOWS(b []byte) []byte {
 	for len(b) > 0 && (b[0] == ' ' || b[0] == '\t') {
 		b = b[1:]
 	}
@@ -74,8 +76,8 @@ func trimOWS(b []byte) []byte {
 	return b
 }
 
-// equalFold reports whether b equals s, ignoring ASCII case. s must be lower case.
-func equalFold[T []byte | string](b T, s string) bool {
+// EqualFold reports whether b equals s, ignoring ASCII case. s must be lower case.
+func EqualFold[T []byte | string](b T, s string) bool {
 	if len(b) != len(s) {
 		return false
 	}
@@ -124,3 +126,41 @@ func escapesValid(b []byte) bool {
 	}
 	return true
 }
+
+// PercentDecode decodes percent-encoding and leaves invalid escapes unchanged.
+func PercentDecode(p string) string {
+	if !strings.Contains(p, "%") {
+		return p
+	}
+	var b strings.Builder
+	for i := 0; i < len(p); i++ {
+		if p[i] == '%' && i+2 < len(p) && unhex(p[i+1]) >= 0 && unhex(p[i+2]) >= 0 {
+			b.WriteByte(byte(unhex(p[i+1])<<4 | unhex(p[i+2])))
+			i += 2
+			continue
+		}
+		b.WriteByte(p[i])
+	}
+	return b.String()
+}
+
+func unhex(c byte) int {
+	switch {
+	case c >= '0' && c <= '9':
+		return int(c - '0')
+	case c >= 'a' && c <= 'f':
+		return int(c-'a') + 10
+	case c >= 'A' && c <= 'F':
+		return int(c-'A') + 10
+	}
+	return -1
+}
+
+// unsafeString returns b as a string without copying. It is valid only until b is modified.
+func unsafeString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+
+// unsafeBytes returns s as a slice without copying. It must not be modified.
+func unsafeBytes(s string) []byte { return unsafe.Slice(unsafe.StringData(s), len(s)) }
+
+// IsToken reports whether s is a token, such as a method or a field name.
+func IsToken(s string) bool { return s != "" && allInClass(unsafeBytes(s), isToken) }
