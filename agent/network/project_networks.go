@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"orch/agent/cluster/datadir"
 	"orch/agent/lib/disk"
 	"orch/agent/network/firewall"
 	"orch/agent/runner"
@@ -25,9 +26,7 @@ import (
 )
 
 const (
-	// networksDir, in the data directory, has a directory for each bridge of a project. The node can
-	// then serve its containers after a restart without asking the engine.
-	networksDir = "networks"
+	// networkFile describes a bridge, in its directory below datadir.NetworksDir.
 	networkFile = "network.json"
 	// Each service on the bridge has a resolv.conf there, with its name between these.
 	resolvPrefix, resolvSuffix = "resolv-", ".conf"
@@ -54,7 +53,7 @@ type networkSet struct {
 func openProjectNetworks(n *Network) *projectNetworks {
 	pn := &projectNetworks{Network: n}
 	saved := map[string]docker.Network{}
-	files, _ := filepath.Glob(filepath.Join(n.cfg.DataDir, networksDir, "*", networkFile)) // Run restores what is missing
+	files, _ := filepath.Glob(filepath.Join(n.cfg.DataDir, datadir.NetworksDir, "*", networkFile)) // Run restores what is missing
 	for _, file := range files {
 		var network docker.Network
 		if data, err := os.ReadFile(file); err == nil && json.Unmarshal(data, &network) == nil {
@@ -82,7 +81,7 @@ func (pn *projectNetworks) bridgeAt(addr netip.Addr) (bridge projectBridge, ok b
 }
 
 func (pn *projectNetworks) dirOf(key string) string {
-	return filepath.Join(pn.cfg.DataDir, networksDir, key)
+	return filepath.Join(pn.cfg.DataDir, datadir.NetworksDir, key)
 }
 
 func ownerLabels(cluster, node string) map[string]string {

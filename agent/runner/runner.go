@@ -61,6 +61,7 @@ type Config struct {
 	JoinNetwork func(ctx context.Context, service string, networks appspec.Networks, container *Spec) error
 	VolumeDir   string // absolute; each volume is a subdirectory
 	FilesDir    string // absolute; each container's files are in a subdirectory
+	NetworksDir string // absolute; JoinNetwork mounts files from there
 	// PrepareVolumes returns an error if the container with this spec and number must not mount its
 	// volumes here. Errors that Classify reports as Unavailable are retried. It may be nil.
 	PrepareVolumes func(spec appspec.Spec, number int) error

@@ -55,6 +55,10 @@ const (
 	lockFile     = "lock"
 )
 
+// NetworksDir has a directory for each bridge of a project. The node can then serve its containers after a restart
+// without asking the engine.
+const NetworksDir = "networks"
+
 // Subdirectories that the runner writes.
 const (
 	// FilesDir holds the config files of the current containers.
