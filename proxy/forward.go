@@ -68,7 +68,7 @@ func (c *clientConn) admitAndForward() (code int, err error) {
 
 	r.stripLen = encodedPrefixLen(r.Target, state.stripLen)
 	if pump := bufs.pump; pump != nil {
-		defer pump.releaseHeld()
+		defer pump.end()
 		if err := pump.begin(state); err != nil {
 			return 0, err
 		}
@@ -219,6 +219,10 @@ func (c *clientConn) prepareAttempt(u *upstream) *upstreamConn {
 
 	// Many servers send a body after HEAD, which may come late and be taken for the next response.
 	bufs.req.singleUse = !keepsConns || bufs.req.Method == "HEAD"
+
+	// A server that is told to close does so even if it has not read the body. Its kernel then resets the connection,
+	// and drops the end of the response. One that is not told may take an unread body for the next request.
+	bufs.req.asksToClose = bufs.state.service.NoKeepAlive || (bufs.req.singleUse && bufs.req.HasNoBody())
 	bufs.out = append(bufs.req.append(bufs.out[:0], &c.peer), bufs.body...)
 	if !keepsConns {
 		return nil

@@ -125,6 +125,18 @@ func (p *bodyPump) stop(rc *upstreamConn) error {
 	return nil
 }
 
+// end releases the body when its request is over.
+func (p *bodyPump) end() {
+	if p.done != nil {
+		select {
+		case <-p.done:
+		default: // after a panic, the pump may still be sending
+			p.stop(p.rc)
+		}
+	}
+	p.releaseHeld()
+}
+
 // finishes reports whether the pump completes on its own, which requires that the body has been
 // fully read and that the row accepts the last write. A row that responds has usually accepted it
 // already, but on a busy CPU the pump may take a long time to notice.

@@ -164,7 +164,8 @@ func TestGRPCRowFailureIsUnavailable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := stream.Send(&grpc_testing.StreamingOutputCallRequest{Payload: &grpc_testing.Payload{}}); err != nil {
+	payload := &grpc_testing.Payload{Body: make([]byte, 1<<10)} // it overwrites the header in the proxy's buffer
+	if err := stream.Send(&grpc_testing.StreamingOutputCallRequest{Payload: payload}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := stream.Recv(); err != nil {

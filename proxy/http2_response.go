@@ -17,6 +17,7 @@ func (s *http2Stream) writeInterim() error { return s.writeRowHeader() }
 // writeResponse leaves the end of the response to net/http, which saves a frame.
 func (s *http2Stream) writeResponse(rc *upstreamConn, e *encoder) error {
 	c, bufs := &s.client, s.client.bufs
+	s.respondsInGRPC = s.isGRPC() && isGRPCType(bufs.resp.Get("Content-Type")) // the body will overwrite the header
 	if err := s.writeRowHeader(); err != nil {
 		return err
 	}
@@ -39,7 +40,7 @@ func (s *http2Stream) writeResponse(rc *upstreamConn, e *encoder) error {
 // cutResponse resets the stream, unless it can give a gRPC client the error after the messages so far.
 func (s *http2Stream) cutResponse(err error) {
 	c := &s.client
-	if errors.Is(err, errClientGone) || !s.isGRPC() || !isGRPCType(c.bufs.resp.Get("Content-Type")) {
+	if errors.Is(err, errClientGone) || !s.respondsInGRPC {
 		c.closing = true
 		return
 	}

@@ -32,6 +32,8 @@ type http2Stream struct {
 
 	received int64 // bytes of the request's body
 	ended    bool  // all of them have been read
+
+	respondsInGRPC bool
 }
 
 // serveStream serves one request of an HTTP/2 connection.

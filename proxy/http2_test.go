@@ -368,7 +368,7 @@ func TestHTTP2RequestBodyTimeouts(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			table := actsTable(1, startBackend(t, 1, func(w http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) }))
 			table.Services[0].Timeout = 600 * time.Millisecond
-			p, addr := startTLSWithConfig(t, c.cfg, table)
+			p, addr := startTLSWithConfig(t, c.cfg, withoutBuffer(table)) // it would be read ahead for 30 s
 			defer p.stop()
 			body, end := slow(c.size)
 			defer end()

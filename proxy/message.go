@@ -9,16 +9,17 @@ import (
 // request is a parsed request header, with what the proxy has decided about it.
 type request struct {
 	http1.Request
-	idBuf     [requestIDLen]byte // for a generated ID
-	stripLen  int                // bytes of the target to strip before forwarding
-	singleUse bool               // the connection to the row carries no further request
-	http2     bool               // its client uses HTTP/2
+	idBuf       [requestIDLen]byte // for a generated ID
+	stripLen    int                // bytes of the target to strip before forwarding
+	singleUse   bool               // the connection to the row carries no further request
+	asksToClose bool               // the row is told so
+	http2       bool               // its client uses HTTP/2
 }
 
 // parse parses a complete request header. secure is true if it arrived over TLS.
 func (r *request) parse(b []byte, secure bool) error {
 	r.stripLen = 0
-	r.singleUse, r.http2 = false, false
+	r.singleUse, r.asksToClose, r.http2 = false, false, false
 	return r.Request.Parse(b, secure)
 }
 

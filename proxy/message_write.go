@@ -71,15 +71,12 @@ func (r *request) append(b []byte, peer *peerInfo) []byte {
 		b = http1.AppendLength(b, r.Length)
 	}
 
-	// A server that is told to close does so even if it has not read the body. Its kernel then resets the
-	// connection, and drops the end of the response.
-	asksToClose := r.singleUse && r.HasNoBody()
 	switch {
 	case r.wantsUpgrade():
 		b = appendUpgrade(b, r.Protocol)
-	case asksToClose && r.Trailers: // Puma and gunicorn do not find "close" in a list, but the proxy closes too
+	case r.asksToClose && r.Trailers: // Puma and gunicorn do not find "close" in a list, but the proxy closes too
 		b = append(b, "Connection: TE, close\r\nTE: trailers\r\n"...)
-	case asksToClose:
+	case r.asksToClose:
 		b = append(b, "Connection: close\r\n"...)
 	case r.Trailers:
 		b = append(b, "Connection: TE\r\nTE: trailers\r\n"...)

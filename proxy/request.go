@@ -19,12 +19,13 @@ type requestState struct {
 	stripLen         int    // bytes of path to strip before forwarding
 	method           string
 	start            time.Time
-	attemptStart     time.Time  // zero unless the current attempt is yet to be counted for its build
-	holdDeadline     time.Time  // end of the wait for a row; zero until a wait is needed
-	plannedSince     time.Time  // start of the wait for an Expected service; zero if there was none
-	plannedQueue     *waitQueue // set while it has a place among those who wait for one
-	responseDeadline time.Time  // when the response must have started; zero means no limit
-	waitedUntil      time.Time  // end of the last wait for a row; zero if there was none
+	attemptStart     time.Time     // zero unless the current attempt is yet to be counted for its build
+	holdDeadline     time.Time     // end of the wait for a row; zero until a wait is needed
+	plannedSince     time.Time     // start of the wait for an Expected service; zero if there was none
+	plannedQueue     *waitQueue    // set while it has a place among those who wait for one
+	responseDeadline time.Time     // when the response must have started; zero means no limit
+	waitedUntil      time.Time     // end of the last wait for a row; zero if there was none
+	rowWait          time.Duration // from start to waitedUntil, without the wait for the client
 	turn             uint64
 	source           turns.Source // "" until a turn has been taken
 	upstream         *upstream    // the currently claimed row

@@ -41,6 +41,7 @@ func (rs *requestState) claimRow(ctx context.Context) error {
 			return err
 		}
 		rs.waitedUntil = time.Now()
+		rs.rowWait = rs.waitedUntil.Sub(rs.start) - rs.upload.waited()
 	}
 
 	return nil

@@ -126,10 +126,7 @@ func (rs *requestState) timeInContainers(took time.Duration) time.Duration {
 	if rs.servedBy == nil {
 		spent = took - rs.upload.waited()
 	}
-	if !rs.waitedUntil.IsZero() {
-		spent -= rs.waitedUntil.Sub(rs.start)
-	}
-	return max(spent, 0)
+	return max(spent-rs.rowWait, 0)
 }
 
 // ClientCounts says who has sent a service's requests in one minute. A connection that the proxy does not read

@@ -18,7 +18,7 @@ func TestDashboardShowsLoad(t *testing.T) {
 	b := startBrowser(t)
 	c, ctx := startCluster(t, 3, "")
 	first := c.Nodes[0]
-	c.applyFile("shop", fmt.Sprintf("{name: shop, image: %s, scale: {min: 2, max: 3, workers: 4}}",
+	c.applyFile("shop", fmt.Sprintf("{name: shop, image: %s, buffer: false, scale: {min: 2, max: 3, workers: 4}}",
 		testdataImage(t, "upload")))
 	_, err := first.WaitHealthy(stepContext(t, ctx, time.Minute), 2)
 	c.must(err)

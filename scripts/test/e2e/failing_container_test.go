@@ -22,7 +22,7 @@ func TestOnlyAFailingContainerIsReplaced(t *testing.T) {
 	c.must(err)
 	follower := c.others(leader)[0]
 
-	c.applyFile("web", spec)
+	c.applyFile("web", spec+"keep_alive: true\n")
 	rows, err := follower.WaitHealthy(ctx, 3)
 	c.must(err)
 	c.await("connections are reused", func() error { return c.getStatus(follower.URL("/reused"), http.StatusConflict, 1) })

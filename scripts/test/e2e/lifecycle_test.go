@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"os"
@@ -71,18 +72,14 @@ func startSlowRequest(t *testing.T, n *testcluster.Node) func() error {
 	}
 	t.Cleanup(func() { conn.Close() })
 	body := `["slow"]`
-	fmt.Fprintf(conn, "POST /api/v1/categories HTTP/1.1\r\nHost: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s",
-		n.IP, len(body), body[:4])
+	fmt.Fprintf(conn, "POST /api/v1/categories HTTP/1.1\r\nHost: %s\r\nContent-Type: application/json\r\n"+
+		"Expect: 100-continue\r\nContent-Length: %d\r\n\r\n%s", n.IP, len(body), body[:4])
+
 	// A connection that the node has not accepted yet would be dropped when the listener closes.
-	err = testcluster.Poll(stepContext(t, t.Context(), 20*time.Second), 5*time.Millisecond, func() error {
-		text, err := scrapeMetrics(n)
-		if err == nil && !strings.Contains(text, "\norch_proxy_in_flight{") {
-			err = errors.New("the request is not in flight")
-		}
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
+	conn.SetDeadline(time.Now().Add(20 * time.Second))
+	interim := make([]byte, len("HTTP/1.1 100 Continue\r\n\r\n"))
+	if _, err := io.ReadFull(conn, interim); err != nil || !strings.HasPrefix(string(interim), "HTTP/1.1 100 ") {
+		t.Fatalf("response = %q, %v, want 100 Continue", interim, err)
 	}
 	return func() error {
 		conn.SetDeadline(time.Now().Add(10 * time.Second))
