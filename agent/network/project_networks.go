@@ -53,7 +53,8 @@ type networkSet struct {
 func openProjectNetworks(n *Network) *projectNetworks {
 	pn := &projectNetworks{Network: n}
 	saved := map[string]docker.Network{}
-	files, _ := filepath.Glob(filepath.Join(n.cfg.DataDir, datadir.NetworksDir, "*", networkFile)) // Run restores what is missing
+	// Run restores what is missing.
+	files, _ := filepath.Glob(filepath.Join(n.cfg.DataDir, datadir.NetworksDir, "*", networkFile))
 	for _, file := range files {
 		var network docker.Network
 		if data, err := os.ReadFile(file); err == nil && json.Unmarshal(data, &network) == nil {

@@ -85,6 +85,9 @@ func (r *Runner) locateMount(v *fsm.State, spec appspec.Spec, c Container, sourc
 		}
 		return source
 	}
+	if _, isOfNetwork := cutDir(source, r.cfg.NetworksDir); isOfNetwork {
+		return source
+	}
 
 	key, isVolume := cutDir(source, r.cfg.VolumeDir)
 	if isVolume && strings.HasPrefix(key, imageVolumesDir+"/") {
