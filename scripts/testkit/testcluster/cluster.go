@@ -15,6 +15,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -82,10 +83,13 @@ func (c *Cluster) Up(ctx context.Context, spec string) error {
 	return err
 }
 
+// imageWord does not match within a name such as ACTS_STRICT_IMAGES.
+var imageWord = regexp.MustCompile(`\bIMAGE\b`)
+
 // WriteSpec writes a spec file, with IMAGE replaced by the built image, and returns its path.
 func (c *Cluster) WriteSpec(name, yaml string) (string, error) {
 	path := filepath.Join(c.Dir, name+".yaml")
-	return path, os.WriteFile(path, []byte(strings.ReplaceAll(yaml, "IMAGE", c.Binaries.Image)), 0o600)
+	return path, os.WriteFile(path, []byte(imageWord.ReplaceAllLiteralString(yaml, c.Binaries.Image)), 0o600)
 }
 
 // Leader polls the nodes until one of them reports a leader that is running.
