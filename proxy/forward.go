@@ -163,7 +163,7 @@ func (c *clientConn) attempt(u *upstream) attemptResult {
 	for rc := c.prepareAttempt(u); ; rc = nil {
 		if rc == nil {
 			var err error
-			if rc, err = c.proxy.openUpstream(c.ctx, u); err != nil {
+			if rc, err = c.openPatiently(u); err != nil {
 				if c.ctx.Err() != nil { // the node is shutting down, which is not the row's fault
 					err = errClientGone
 				}

@@ -8,7 +8,27 @@ import (
 	"time"
 )
 
-// This file repeats connection attempts to a container that has just started after a planned pause.
+// This file repeats connection attempts to a container that may be well.
+
+// maxDials limits the connection attempts to the last row that a request can try.
+const maxDials = 3
+
+// openPatiently tries again after a timeout if no other row is left. Most requests open a connection, and the
+// kernel would resend a lost SYN only after DialTimeout.
+func (c *clientConn) openPatiently(u *upstream) (*upstreamConn, error) {
+	state := &c.bufs.state
+	for dials := 1; ; dials++ {
+		rc, err := c.proxy.openUpstream(c.ctx, u)
+		if !errors.Is(err, errDialTimeout) || dials == maxDials {
+			return rc, err
+		}
+
+		state.refresh()
+		if state.hasUntried() || state.holdRemaining() <= 0 {
+			return nil, err
+		}
+	}
+}
 
 // mayRedial reports whether to try the same row again after err, without blaming it. All waiting
 // requests connect at once, which can overflow the listen backlog of a container that works well.

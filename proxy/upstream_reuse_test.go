@@ -1,9 +1,12 @@
 package proxy
 
 import (
+	"context"
 	"errors"
 	"io"
+	"net"
 	"net/http"
+	"os"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -120,5 +123,25 @@ func TestBusyRowThatMishandlesKeptConnectionsGetsNoMore(t *testing.T) {
 				t.Errorf("the last request was for a kept connection: %t, want %t", got, c.wantKept)
 			}
 		})
+	}
+}
+
+func TestLostSYNFailsNoRequestToTheOnlyRow(t *testing.T) {
+	var dials atomic.Int64
+	loseEveryOther := func(ctx context.Context, d net.Dialer, network, addr string) (net.Conn, error) {
+		if dials.Add(1)%2 == 1 {
+			return nil, os.ErrDeadlineExceeded
+		}
+		return d.DialContext(ctx, network, addr)
+	}
+
+	c := protocolPair{}.start(t, Config{Dial: loseEveryOther, Hold: testTimeout}, untimedTable(startBackend(t, 1, nil)))
+	for range 3 {
+		if resp := c.send(t, "POST", "/", strings.NewReader("order")); resp.StatusCode != http.StatusOK {
+			t.Errorf("status = %d, want 200", resp.StatusCode)
+		}
+	}
+	if n := c.proxy.suspected.count(); n > 0 {
+		t.Errorf("the row was reported %d times, want never", n)
 	}
 }

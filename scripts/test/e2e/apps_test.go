@@ -146,6 +146,7 @@ func TestThirdPartyApplications(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	c.openProjects(filepath.Base(c.Dir)) // the specs share the Compose file's host, and call its services
 	for _, yaml := range []string{shopCompose, nginxSpec, caddySpec, etcdSpec, busySpec, gitSpec} {
 		c.applyFile("compose", strings.NewReplacer("IMAGE", image, "PICTURES", pictures).Replace(yaml))
 	}
