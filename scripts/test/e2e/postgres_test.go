@@ -201,7 +201,7 @@ for service in db etcd; do orchctl get $service >$service.yaml; orchctl service 
 		return err
 	})
 	// Without etcd, the members create nothing before they are stopped.
-	c.sh(`{ cat db.yaml; echo 'shared_with: [shop]'; } | orchctl apply -f - --yes --wait 0; orchctl stop db
+	c.sh(`{ cat db.yaml; echo 'shared_with: [shop, blog]'; } | orchctl apply -f - --yes --wait 0; orchctl stop db
 orchctl apply -f etcd.yaml --yes --wait 0; orchctl stop etcd; orchctl project create shop`)
 	c.sh(strings.Replace(applyShops, "--yes", "--yes --wait 0", 1))
 	c.expectFailure("orchctl postgres recover --from ffffffff", "found no dump")
