@@ -382,8 +382,8 @@ bench-restart: ## Compare the restart of a killed Compose container with Docker'
 bench-idle: ## Compare the idle CPU of eight containers with the default check, with an HTTP check, and as workers
 	@BENCH_IDLE=1 $(GO_TEST) -v -count=1 -timeout 20m -run '^TestIdleContainerCost$$' ./scripts/test/e2e
 
-bench-isolation: ## Compare calls and repairs in an open and an isolated project, among 1 and 100 projects; needs root
-	@BENCH_ISOLATION=1 $(GO_TEST) -v -count=1 -timeout 20m -run '^TestIsolationCost$$' ./scripts/test/e2e
+bench-isolation: ## Compare calls and repairs in an open and an isolated project, and calls with the last release; needs root
+	@BENCH_ISOLATION=1 $(GO_TEST) -v -count=1 -timeout 20m -run '^Test(Isolation|Call)Cost$$' ./scripts/test/e2e
 
 .PHONY: bench-client-address
 bench-client-address: export ARCHS = $(HOST_ARCH)

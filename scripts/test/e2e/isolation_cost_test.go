@@ -54,6 +54,41 @@ func TestIsolationCost(t *testing.T) {
 	}
 }
 
+// TestCallCost is a benchmark. It alternates between a call by name in a new project of the last release and of
+// this code, and prints the medians.
+func TestCallCost(t *testing.T) {
+	runAlone(t, isBenchmark)
+	if os.Getenv("BENCH_ISOLATION") == "" {
+		testutil.NotApplicable(t, "run make bench-isolation")
+	}
+
+	clusters := [2]*cluster{
+		startCallerCluster(t, 1, useRelease(t, lastRelease)), startCallerCluster(t, 1, func(*testcluster.Node) {}),
+	}
+	for _, c := range clusters {
+		c.applyCallers("shop", "name: db, command: [serve, db]", "name: web, command: [serve, web]")
+	}
+
+	const rounds = 15
+	var fresh, open [2][rounds]time.Duration
+	for round := range rounds {
+		for i, c := range clusters {
+			times := c.ctl("exec", "web", "--", "/caller", "time", "db:8000")
+			_, err := fmt.Sscan(times, &fresh[i][round], &open[i][round])
+			c.must(err)
+		}
+	}
+
+	report := func(what string, samples [2][rounds]time.Duration) {
+		slices.Sort(samples[0][:])
+		slices.Sort(samples[1][:])
+		before, now := samples[0][rounds/2], samples[1][rounds/2]
+		fmt.Printf("%-16s last release %12v   now %12v   ratio %.2f\n", what, before, now, float64(now)/float64(before))
+	}
+	report("new connection", fresh)
+	report("open connection", open)
+}
+
 // compareProjects prints and returns the medians of each measurement, in the open and the isolated project.
 func (c *cluster) compareProjects(title string) map[string][2]time.Duration {
 	const rounds = 9
