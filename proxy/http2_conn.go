@@ -59,7 +59,8 @@ const http2Preface = "PRI * HTTP/2.0\r\n\r\n"
 // detectHTTP2 reports whether the connection starts with the HTTP/2 preface. A preface after an
 // earlier request is not accepted, because it may have been smuggled through a proxy in front.
 func (c *clientConn) detectHTTP2(b []byte) bool {
-	if c.sawHTTP1 || c.phase == phaseForwarding || c.raw == nil || !bytes.HasPrefix(b, []byte(http2Preface)) {
+	_, isTLS := c.conn.(*tlsConn)
+	if c.sawHTTP1 || c.phase == phaseForwarding || isTLS || !bytes.HasPrefix(b, []byte(http2Preface)) {
 		return false
 	}
 	c.preface, c.closing = bytes.Clone(b), true

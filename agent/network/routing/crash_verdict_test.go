@@ -2,6 +2,7 @@ package routing
 
 import (
 	"context"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"sync"
@@ -48,12 +49,22 @@ func proxySeesCrash(t *testing.T, path string, status int) bool {
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer stop()
-	running.Go(func() { p.Run(ctx) })
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	running.Go(func() { p.Run(ctx, listener) })
 
-	response := httptest.NewRecorder()
-	p.ServeHTTP(response, httptest.NewRequest(http.MethodPost, "/page", nil))
-	if response.Code != http.StatusInternalServerError {
-		t.Fatalf("status = %d, want the container's 500", response.Code)
+	request, _ := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+listener.Addr().String()+"/page", nil)
+	request.Close = true
+	response, err := container.Client().Do(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	response.Body.Close()
+
+	if response.StatusCode != http.StatusInternalServerError {
+		t.Fatalf("status = %d, want the container's 500", response.StatusCode)
 	}
 	return cluster.suspected.Load()
 }

@@ -10,7 +10,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"runtime"
 	"slices"
 	"strings"
@@ -22,6 +21,7 @@ import (
 	"orch/fsm"
 	"orch/fsm/appspec"
 	"orch/proxy"
+	"orch/scripts/testkit/memnet"
 )
 
 // turnCluster is three proxies with their turn sources and one state machine, in virtual time.
@@ -29,6 +29,7 @@ type turnCluster struct {
 	t       *testing.T
 	store   *fsm.Store
 	proxies []*proxy.Proxy
+	client  *http.Transport // reaches them at proxyAddr
 	sources []*TurnSource
 	names   []string // of the services
 	stop    func()   // shuts the proxies down
@@ -82,13 +83,24 @@ func withTurnCluster(t *testing.T, cfg turnClusterConfig, test func(*testing.T, 
 		}
 
 		c.setTables()
-		for _, p := range c.proxies {
-			running.Go(func() { p.Run(ctx) })
+		network := memnet.New()
+		network.SetLatency(0)
+		host := network.Host("127.0.0.1")
+		dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return host.Dial(ctx, addr) }
+		c.client = &http.Transport{DialContext: dial, DisableKeepAlives: true}
+		for node, p := range c.proxies {
+			listener, err := host.Listen(proxyAddr(node))
+			if err != nil {
+				t.Fatal(err)
+			}
+			running.Go(func() { p.Run(ctx, listener) })
 		}
 
 		test(t, c)
 	})
 }
+
+func proxyAddr(node int) string { return fmt.Sprint("127.0.0.1:", 81+node) }
 
 func (c *turnCluster) setTables() {
 	table := Table(c.store.View(), "", &LocalRestarts{})
@@ -172,21 +184,26 @@ func (c *turnCluster) draw(n int) int {
 
 // get sends a request, checks that no other had its turn, and returns the turn with its source.
 func (c *turnCluster) get(node int, service string) string {
-	start, response := time.Now(), httptest.NewRecorder()
-	request := httptest.NewRequest(http.MethodGet, "/api/v1/acts", nil)
+	start := time.Now()
+	request, _ := http.NewRequest(http.MethodGet, "http://"+proxyAddr(node)+"/api/v1/acts", nil)
 	request.Host = service + ".test"
-	c.proxies[node].ServeHTTP(response, request)
+	response, err := c.client.RoundTrip(request)
+	if err != nil {
+		c.t.Errorf("%s: %v", service, err)
+		return ""
+	}
+	response.Body.Close()
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	turn := response.Header().Get("X-Orch-Turn")
-	if seen := c.turns[service+turn]; seen || response.Code != http.StatusNoContent {
-		c.t.Errorf("%s: status %d, turn %q, seen = %t; want 204 and a new turn", service, response.Code, turn, seen)
+	turn := response.Header.Get("X-Orch-Turn")
+	if seen := c.turns[service+turn]; seen || response.StatusCode != http.StatusNoContent {
+		c.t.Errorf("%s: status %d, turn %q, seen = %t; want 204 and a new turn", service, response.StatusCode, turn, seen)
 	}
 
 	c.turns[service+turn] = true
-	c.shares[service][response.Header().Get("X-Orch-Container")]++
+	c.shares[service][response.Header.Get("X-Orch-Container")]++
 	if !time.Now().Equal(start) || strings.HasSuffix(turn, "local") {
 		c.waited++
 	}

@@ -9,7 +9,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"net/netip"
 	"runtime"
 	"sync"
@@ -21,6 +20,7 @@ import (
 	"orch/fsm"
 	"orch/proxy"
 	"orch/proxy/turns"
+	"orch/scripts/testkit/memnet"
 )
 
 // defaultWait is rollout.steady and rollout.healthy_within, for which the old version stays at most.
@@ -91,6 +91,23 @@ func (u *watchedUpdate) newProxy(ctx context.Context, v *fsm.State) *proxy.Proxy
 	return p
 }
 
+const proxyAddr = "127.0.0.1:80"
+
+// serveInMemory runs p until ctx is done. Its client uses HTTP/2, so that p notices without a socket when it gives up.
+func serveInMemory(t *testing.T, ctx context.Context, p *proxy.Proxy, running *sync.WaitGroup) *http.Transport {
+	host := memnet.New().Host("127.0.0.1")
+	listener, err := host.Listen(proxyAddr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	running.Go(func() { p.Run(ctx, listener) })
+
+	client := &http.Transport{Protocols: new(http.Protocols)}
+	client.Protocols.SetUnencryptedHTTP2(true)
+	client.DialContext = func(ctx context.Context, _, addr string) (net.Conn, error) { return host.Dial(ctx, addr) }
+	return client
+}
+
 // run sends requests at random times, and returns the revision as it is after defaultWait.
 func (u *watchedUpdate) run(t *testing.T) (revision fsm.Revision) {
 	// The race detector aborts if two threads use a bubble's timers; see https://github.com/golang/go/issues/78156.
@@ -104,7 +121,7 @@ func (u *watchedUpdate) run(t *testing.T) (revision fsm.Revision) {
 
 		v := watchedState()
 		p := u.newProxy(ctx, v)
-		running.Go(func() { p.Run(ctx) })
+		client := serveInMemory(t, ctx, p, &running)
 
 		f := &responseFixture{changed: make(chan struct{}), proxy: p}
 		f.state.Store(v)
@@ -117,7 +134,10 @@ func (u *watchedUpdate) run(t *testing.T) (revision fsm.Revision) {
 			running.Go(func() {
 				ctx, cancel := context.WithTimeout(ctx, u.patience)
 				defer cancel()
-				p.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil))
+				request, _ := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+proxyAddr, nil)
+				if response, err := client.RoundTrip(request); err == nil {
+					response.Body.Close()
+				}
 			})
 			time.Sleep(time.Duration(random.ExpFloat64() / u.perSecond * float64(time.Second)))
 		}
