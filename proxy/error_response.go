@@ -56,7 +56,7 @@ var (
 		reason:  "the node is out of file descriptors or ports (ulimit -n)",
 	}
 	errServiceStopped = &localResponse{
-		status: errNoUpstream.status, message: errNoUpstream.message, limit: limitHold,
+		status: errNoUpstream.status, message: "this service is stopped", limit: limitHold,
 		reason: "the service is stopped (orchctl start)",
 	}
 	errNoService = &localResponse{

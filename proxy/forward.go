@@ -222,7 +222,8 @@ func (c *clientConn) prepareAttempt(u *upstream) *upstreamConn {
 
 	// A server that is told to close does so even if it has not read the body. Its kernel then resets the connection,
 	// and drops the end of the response. One that is not told may take an unread body for the next request.
-	bufs.req.asksToClose = bufs.state.service.NoKeepAlive || (bufs.req.singleUse && bufs.req.HasNoBody())
+	readWithHeader := bufs.pump == nil && len(bufs.body) <= maxBodyReadWithHeader
+	bufs.req.asksToClose = bufs.state.service.NoKeepAlive || (bufs.req.singleUse && readWithHeader)
 	bufs.out = append(bufs.req.append(bufs.out[:0], &c.peer), bufs.body...)
 	if !keepsConns {
 		return nil
@@ -235,9 +236,15 @@ func (c *clientConn) prepareAttempt(u *upstream) *upstreamConn {
 // keepOrClose returns the connection of a complete response to the idle pool, or closes it.
 func (c *clientConn) keepOrClose(rc *upstreamConn, resp *response) {
 	rc.markIdle(c.proxy.clients.now.Load(), resp.KeepAliveSeconds)
-	if rc.singleUse || !resp.Reusable() || !rc.row.idle.put(rc) {
-		rc.closeWithReset()
+	if !rc.singleUse && resp.Reusable() && rc.row.idle.put(rc) {
+		return
 	}
+
+	if resp.Reusable() && !c.bufs.req.asksToClose {
+		rc.Close() // the server waits for another request, and would log a reset as an error
+		return
+	}
+	rc.closeWithReset()
 }
 
 // discardConn detaches and closes an upstream connection that cannot be reused.

@@ -3,7 +3,10 @@ package proxy
 import (
 	"bytes"
 	"io"
+	"strings"
 	"time"
+
+	"orch/proxy/http1"
 )
 
 // With Service.Buffer, a request body is read before a row is chosen. A slow client then occupies no worker, a
@@ -41,6 +44,14 @@ func (r *request) isResumableUpload() bool {
 	return r.Get("Tus-Resumable") != "" || r.Get("Upload-Complete") != ""
 }
 
+// isForm reports whether the request submits a form, which is no live stream however slowly it arrives.
+func (r *request) isForm() bool {
+	mediaType, _, _ := strings.Cut(r.Get("Content-Type"), ";")
+	isFormType := http1.EqualFold(mediaType, "multipart/form-data") ||
+		http1.EqualFold(mediaType, "application/x-www-form-urlencoded")
+	return isFormType && r.Method == "POST"
+}
+
 // readAhead reads as much of the body as it may. If that is all of it, the request gets a length.
 func (p *bodyPump) readAhead() error {
 	c := p.c
@@ -58,7 +69,7 @@ func (p *bodyPump) readAhead() error {
 	}
 
 	var end error
-	if p.length >= 0 {
+	if p.length >= 0 || c.bufs.req.isForm() {
 		end = p.held.fill(timedBody{p})
 	} else {
 		end = p.fillUntilPause()

@@ -40,6 +40,29 @@ func TestUploadWithoutLengthArrivesWithOne(t *testing.T) {
 	})
 }
 
+func TestFormArrivesWithALengthAfterAPause(t *testing.T) {
+	forEachClientProtocol(t, func(t *testing.T, pp protocolPair) {
+		c := pp.start(t, Config{}, bufferedTable(pp.startRow(t, 1, describeBody)))
+		body := io.MultiReader(strings.NewReader("a=1"), pause{t, c.proxy.Proxy}, strings.NewReader("&b=2"))
+
+		resp := c.send(t, "POST", "/", body, "Content-Type", "application/x-www-form-urlencoded; charset=utf-8")
+		if got, want := readText(t, resp.Body), fmt.Sprintf("7 %x", sha256.Sum256([]byte("a=1&b=2"))); got != want {
+			t.Errorf("the container got %s, want %s", got, want)
+		}
+	})
+}
+
+// pause is an empty reader that takes longer than a live stream may pause.
+type pause struct {
+	t     *testing.T
+	proxy *Proxy
+}
+
+func (p pause) Read([]byte) (int, error) {
+	awaitSweep(p.t, p.proxy, 2*maxReadAheadPause)
+	return 0, io.EOF
+}
+
 func TestSlowUploadOccupiesNoContainer(t *testing.T) {
 	forEachClientProtocol(t, func(t *testing.T, pp protocolPair) {
 		c := pp.start(t, Config{}, bufferedTable(pp.startRow(t, 1, describeBody)))

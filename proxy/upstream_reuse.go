@@ -12,6 +12,8 @@ const (
 	reuseMillis = 10_000
 	// distrustMillis is how long a row gets no kept connection after it has mishandled one.
 	distrustMillis = 10 * 60_000
+	// maxBodyReadWithHeader fits, with a usual header, into the first read of a server.
+	maxBodyReadWithHeader = 2 << 10
 )
 
 // reuseState is what decides whether the connections to a row are kept. Times are in registry milliseconds.

@@ -53,20 +53,31 @@ func startWithReuseRule(t *testing.T, row Row, busy bool) *testProxy {
 }
 
 func TestQuietRowGetsAConnectionForEachRequest(t *testing.T) {
-	ends := make(chan error, 3)
+	type ending struct {
+		askedToClose bool
+		err          error
+	}
+	ends := make(chan ending, 1)
 	p := startWithReuseRule(t, scriptedRow(t, 1, func(c *scriptedConn) {
-		if header := c.readHeader(); !strings.Contains(header, "Connection: close\r\n") {
-			t.Errorf("request = %q, want Connection: close", header)
+		r, err := http.ReadRequest(c.in)
+		if err != nil {
+			return
 		}
+		io.Copy(io.Discard, r.Body)
 		c.send(okResponse)
-		_, err := c.in.ReadByte()
-		ends <- err
+		_, err = c.in.ReadByte()
+		ends <- ending{r.Close, err}
 	}), false)
 
-	for range cap(ends) {
-		doRequest(t, "GET", p.url+"/", "")
-		if err := await(t, ends, "the end of the connection"); !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("the connection ended with %v, want a reset", err)
+	// Only a server that has been asked to close gets a reset, because the others would log it.
+	for size, want := range map[int]ending{
+		0: {true, syscall.ECONNRESET}, maxBodyReadWithHeader: {true, syscall.ECONNRESET},
+		maxBodyReadWithHeader + 1: {false, io.EOF}, 100 << 10: {false, io.EOF},
+	} {
+		doRequest(t, "POST", p.url+"/", strings.Repeat("x", size))
+		got := await(t, ends, "the end of the connection")
+		if got.askedToClose != want.askedToClose || !errors.Is(got.err, want.err) {
+			t.Errorf("body of %d bytes: the container saw %v, want %v", size, got, want)
 		}
 	}
 }
