@@ -254,7 +254,7 @@ func TestLimitsAreCounted(t *testing.T) {
 		"fields":     {cfg: Config{MaxHeaderFields: 8}, sent: "GET / HTTP/1.1\r\nHost: h\r\n" + strings.Repeat("X: y\r\n", 9) + "\r\n", got: "HTTP/1.1 431 "},
 		"quiet_time": {cfg: Config{ResponseIdleTimeout: 200 * time.Millisecond}, rows: func(t *testing.T) []Row { return []Row{scriptedRow(t, 1, half)} }, sent: getRequest, got: "HTTP/1.1 200 "},
 		"dial_time": {cfg: Config{
-			DialTimeout: 100 * time.Millisecond, Hold: 50 * time.Millisecond,
+			DialTimeout: 100 * time.Millisecond, Hold: time.Nanosecond, // so that it dials only once
 		}, rows: func(t *testing.T) []Row { return []Row{unreachableRow(t)} }, sent: followUpRequest, got: "HTTP/1.1 502 "},
 		"gone_time": {cfg: Config{HalfCloseTimeout: 200 * time.Millisecond}, rows: func(t *testing.T) []Row { return []Row{scriptedRow(t, 1, silent)} }, sent: getRequest, close: true},
 	} {
