@@ -101,7 +101,7 @@ func uploadSlowly(count int, length time.Duration) action {
 	}
 }
 
-// downloadSlowly reads concurrent downloads of /large at 1.5 MB a second.
+// downloadSlowly reads concurrent downloads of /large at 3 MB a second.
 func downloadSlowly(count int) action {
 	return func(ctx context.Context, t *trial) error {
 		var succeeded atomic.Int64
@@ -121,7 +121,7 @@ func downloadSlowly(count int) action {
 }
 
 func (t *trial) download(ctx context.Context, node int) error {
-	const chunk, pause = 150_000, 100 * time.Millisecond
+	const chunk, pause = 300_000, 100 * time.Millisecond
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, t.nodeURL(node)+"/large", nil)
 	if err != nil {
 		return err

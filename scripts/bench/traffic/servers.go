@@ -10,7 +10,7 @@ import (
 // allServers are the Compose projects in apps/ that have the same application. /page?N occupies a
 // worker for N milliseconds, /health returns 200, and other paths return 404; each of them waits for a
 // worker. The files "failing", "hanging" and "slow" in /dev/shm make /page return 500, hang, or take ten
-// times as long. gunicorn's workers also serve the file /static/style.css, and 30 MB as /large.
+// times as long. gunicorn's workers also serve the file /static/style.css, and 60 MB as /large.
 var allServers = []string{"gunicorn", "puma", "php", "node"}
 
 // uwsgi runs gunicorn's project with another command.

@@ -7,7 +7,7 @@ from wsgiref.types import StartResponse, WSGIEnvironment
 
 time.sleep(float(getenv("LOADING_SECONDS", "0")))
 
-LARGE_BODY = bytes(30_000_000)
+LARGE_BODY = bytes(60_000_000)
 
 
 def serve_page(seconds: float) -> str:
