@@ -165,7 +165,10 @@ func TestPostgres(t *testing.T) {
 	})
 	t.Run("names at the limit", func(t *testing.T) { s.wipe(t); s.testNameLengthLimit(t) })
 	t.Run("rolling update", func(t *testing.T) { s.testRollingUpdate(t) })
-	t.Run("storage limit", func(t *testing.T) { testStorageLimit(t, Config{Data: t.TempDir(), Database: s.dsn()}) })
+	t.Run("storage limit", func(t *testing.T) {
+		s.wipe(t)
+		testStorageLimit(t, Config{Data: t.TempDir(), Database: s.dsn()})
+	})
 	t.Run("invalid paths", func(t *testing.T) { testInvalidPaths(t, Config{Data: t.TempDir(), Database: s.dsn()}) })
 	t.Run("no server errors", func(t *testing.T) {
 		s.wipe(t)
