@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -21,7 +22,8 @@ import (
 func streamService(t *testing.T, replicas int, drain time.Duration) (flags []string, yaml string) {
 	t.Helper()
 	dir := t.TempDir()
-	binary, image := filepath.Join(dir, "stream"), binaries.Image+"-stream"
+	binary := filepath.Join(dir, "stream")
+	image := binaries.Image + "-stream-" + rand.Text() // each test removes its own
 	copyProgram(t, "../../testkit/streamserver", binary)
 	if binaries.Engine == "docker" {
 		if err := os.WriteFile(filepath.Join(dir, "Dockerfile"), []byte("FROM scratch\nCOPY stream /\nENTRYPOINT [\"/stream\"]\n"), 0o600); err != nil {
