@@ -210,8 +210,13 @@ func (f containerFiles) classifyPathError(ctx context.Context, name string, err 
 	if !errdefs.IsNotFound(err) {
 		return fmt.Errorf("read %s: %w", name, classify(err))
 	}
-	if _, err := f.d.Inspect(ctx, f.id); err != nil {
-		return err
+
+	inspected, err := f.d.api().ContainerInspect(ctx, f.id)
+	if err != nil {
+		return fmt.Errorf("read %s: %w", name, classify(err))
+	}
+	if inspected.State.Status == container.StateRemoving { // Docker deletes the files first
+		return fmt.Errorf("read %s: %w", name, engine.ErrNotFound)
 	}
 	return fs.ErrNotExist
 }
