@@ -89,11 +89,14 @@ func testSlowHealthCheckIsNotACrash(t *testing.T, pp protocolPair) {
 	for limit, blamed := range map[time.Duration]int{0: 1, testTimeout: 0} {
 		p := startProxy(t, "n1", &turnCounter{}, Table{})
 		table := actsTable(1, pp.startRow(t, 1, func(w http.ResponseWriter, r *http.Request) {
-			if r.URL.Path == "/health" {
+			switch {
+			case r.URL.Path != "/health":
+				w.WriteHeader(http.StatusInternalServerError)
+			case limit == 0: // the proxy gives up, and the test may end before a sweep
+				<-r.Context().Done()
+			default:
 				awaitSweep(t, p.Proxy, 2*defaultHealthTimeout)
-				return
 			}
-			w.WriteHeader(http.StatusInternalServerError)
 		}))
 		passing := pp.startRow(t, 2, func(http.ResponseWriter, *http.Request) {})
 		passing.Fallback = true
