@@ -424,6 +424,11 @@ bench-traffic: ## Compare real servers under bad traffic with nginx and HAProxy 
 	@exec bin/bench-traffic -against '$(AGAINST)' \
 		-case '$(CASE)' -server '$(SERVER)' -proxy '$(PROXY)' $(ARGS)
 
+.PHONY: bench-everyday
+bench-everyday: ## Compare everyday commands with Compose 2, at two sizes; needs root (CASE=flat,many/history AGAINST=)
+	@$(GO) build -o bin/bench-everyday ./scripts/bench/everyday
+	@exec bin/bench-everyday -case '$(CASE)' -against '$(AGAINST)' $(ARGS)
+
 bench-stats: ## Measure the disk, memory and query time of 30 days of statistics for 80 busy services
 	$(GO_TEST) -run '^$$' -bench MonthOfStatistics -benchtime 5x ./agent/api/stats
 
