@@ -73,25 +73,55 @@ func requestJSONStream[T any](ctx context.Context, c *Client, method, path strin
 		return err
 	}
 	defer r.Close()
+	return decodeStream(ctx, c, r, decodeJSON[T], each)
+}
 
-	for lines := bufio.NewReader(r); ; {
-		line, err := lines.ReadBytes('\n')
+func decodeJSON[T any](line []byte) (item T, err error) {
+	err = json.Unmarshal(line, &item)
+	return item, err
+}
+
+// streamBufferSize is the most that one read takes from a stream.
+const streamBufferSize = 64 << 10
+
+// decodeStream calls each for the item in every line. decode gets whole lines, and must not keep them.
+func decodeStream[T any](ctx context.Context, c *Client, r io.Reader, decode func([]byte) (T, error),
+	each func(T) error) error {
+	for lines := bufio.NewReaderSize(r, streamBufferSize); ; {
+		line, err := readLine(lines)
 		if err == io.EOF && len(line) == 0 {
 			return nil
 		}
 
-		var item T
-		var end StreamEnd
-		if bytes.HasPrefix(line, []byte(`{"error":{`)) && json.Unmarshal(line, &end) == nil {
-			return end.Error
+		if bytes.HasPrefix(line, []byte(`{"error":{`)) {
+			if end, err := decodeJSON[StreamEnd](line); err == nil {
+				return end.Error
+			}
 		}
-		if err = cmp.Or(err, json.Unmarshal(line, &item)); err != nil {
+
+		var item T
+		if err == nil {
+			item, err = decode(line)
+		}
+		if err != nil {
 			return fmt.Errorf("read response from %s: %w", c.name, cmp.Or(ctx.Err(), err))
 		}
 		if err := each(item); err != nil {
 			return err
 		}
 	}
+}
+
+// readLine is ReadBytes, but copies only a line that exceeds the buffer.
+func readLine(r *bufio.Reader) ([]byte, error) {
+	line, err := r.ReadSlice('\n')
+	if err != bufio.ErrBufferFull {
+		return line, err
+	}
+
+	line = bytes.Clone(line)
+	rest, err := r.ReadBytes('\n')
+	return append(line, rest...), err
 }
 
 // openStream asks a node to switch a connection to another protocol. ctx bounds only the request.

@@ -166,12 +166,22 @@ func (q LogSearch) values() url.Values {
 // SearchLogs calls each for the selected lines of all nodes, oldest first. It returns fsm.ErrLevel
 // if the cluster's level has no search; Logs works then.
 func (c *Client) SearchLogs(ctx context.Context, q LogSearch, each func(LogEntry) error) error {
-	return readJSONStream(ctx, c, "/v1/logs/search?"+q.values().Encode(), each)
+	return c.readLogEntries(ctx, "/v1/logs/search", q.values(), each)
 }
 
 // SearchNodeLogs does the same for one node. Unless projects is nil, it reads only theirs.
 func (c *Client) SearchNodeLogs(ctx context.Context, q LogSearch, projects []string, each func(LogEntry) error) error {
 	v := q.values()
 	v["scope"] = projects
-	return readJSONStream(ctx, c, "/v1/node/logs?"+v.Encode(), each)
+	return c.readLogEntries(ctx, "/v1/node/logs", v, each)
+}
+
+func (c *Client) readLogEntries(ctx context.Context, path string, query url.Values, each func(LogEntry) error) error {
+	query.Set("compact", "1")
+	r, err := c.open(ctx, http.MethodGet, path+"?"+query.Encode(), nil)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	return decodeStream(ctx, c, r, new(logDecoder).decode, each)
 }

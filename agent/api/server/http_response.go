@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"orch/agent/api"
+	"orch/agent/lib/batch"
 	"orch/fsm"
 )
 
@@ -58,47 +59,48 @@ func writeCompressedJSON(w http.ResponseWriter, r *http.Request, body any) {
 	json.NewEncoder(compressed).Encode(body) // fails only if the client has disconnected
 }
 
-// streamFlushDelay is how long an item of a stream may wait for others to fill a packet.
-const streamFlushDelay = 20 * time.Millisecond
-
 // streamJSON writes what produce emits, one JSON object per line. An error before the first item is a
 // normal error response.
 func streamJSON[T any](w http.ResponseWriter, produce func(emit func(T) error) error) {
-	var mu sync.Mutex
-	var flush *time.Timer
-	started, encoder := false, json.NewEncoder(w)
-	encoder.SetEscapeHTML(false)
-	w.Header().Set("Content-Type", "application/x-ndjson")
+	streamItems(w, "application/x-ndjson", newJSONEncoder[T], produce)
+}
 
+func newJSONEncoder[T any](w io.Writer) (encode func(T) error) {
+	encoder := json.NewEncoder(w)
+	encoder.SetEscapeHTML(false)
+	return func(item T) error { return encoder.Encode(item) }
+}
+
+// streamItems is streamJSON for any format that has an item in each line.
+func streamItems[T any](w http.ResponseWriter, contentType string, newEncoder func(io.Writer) func(T) error,
+	produce func(emit func(T) error) error) {
+	w.Header().Set("Content-Type", contentType)
+	out := newBatchWriter(w)
+	defer out.Flush() // fails only if the client has disconnected
+
+	var mu sync.Mutex
+	started, encode := false, newEncoder(out)
 	err := produce(func(item T) error {
 		mu.Lock()
 		defer mu.Unlock()
-
 		started = true
-		if flush == nil {
-			flush = time.AfterFunc(streamFlushDelay, func() {
-				mu.Lock()
-				defer mu.Unlock()
-				if flush != nil { // the handler has not returned
-					flush = nil
-					http.NewResponseController(w).Flush() // the next write fails too
-				}
-			})
-		}
-
-		return encoder.Encode(item)
+		return encode(item)
 	})
 
 	mu.Lock()
 	defer mu.Unlock()
 
-	flush = nil
 	if err != nil && !started {
 		writeError(w, err)
 	} else if err != nil {
 		e, _ := api.EncodeError(err)
-		encoder.Encode(api.StreamEnd{Error: e}) // fails only if the client has disconnected
+		newJSONEncoder[api.StreamEnd](out)(api.StreamEnd{Error: e}) // fails only if the client has disconnected
 	}
+}
+
+// newBatchWriter returns a writer that the handler must flush before it returns.
+func newBatchWriter(w http.ResponseWriter) *batch.Writer {
+	return batch.NewWriter(&flushWriter{w, http.NewResponseController(w)})
 }
 
 // flushWriter flushes after every write.

@@ -40,10 +40,13 @@ func (s *Server) logs(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	out := &maskingWriter{to: &flushWriter{w, http.NewResponseController(w)}, mask: s.secretMask(r), service: q.Service}
+	body := newBatchWriter(w)
+	defer body.Flush() // fails only if the client has disconnected
+
+	out := &maskingWriter{to: body, mask: s.secretMask(r), service: q.Service}
 	err = s.backend.Logs.Logs(r.Context(), q, out)
 	if err := cmp.Or(err, out.flush()); err != nil && r.Context().Err() == nil {
-		fmt.Fprintf(w, "orchd: log stream of %s failed: %v\n", q.Service, err)
+		fmt.Fprintf(body, "orchd: log stream of %s failed: %v\n", q.Service, err)
 	}
 }
 
@@ -120,6 +123,17 @@ func readLogSearch(r *http.Request, kind logKind) (q api.LogSearch, err error) {
 	return q, cmp.Or(errors.Join(errs[:]...), q.Validate())
 }
 
+// streamLogEntries is streamJSON, in the compact format if the client asks for that.
+func streamLogEntries(w http.ResponseWriter, r *http.Request, produce func(emit func(api.LogEntry) error) error) {
+	if r.URL.Query().Get("compact") != "1" {
+		streamJSON(w, produce)
+		return
+	}
+
+	newEncoder := func(w io.Writer) func(api.LogEntry) error { return api.NewLogEncoder(w).Encode }
+	streamItems(w, api.CompactLogsType, newEncoder, produce)
+}
+
 func (s *Server) searchLogs(w http.ResponseWriter, r *http.Request) {
 	q, err := readLogSearch(r, containerLogs)
 	if v := s.view(); err == nil && (v.AtLevel() < fsm.ProjectLevel || s.backend.LogSearch == nil) {
@@ -132,7 +146,7 @@ func (s *Server) searchLogs(w http.ResponseWriter, r *http.Request) {
 
 	mask := s.secretMask(r)
 	q.Masked = mask != nil
-	streamJSON(w, func(emit func(api.LogEntry) error) error {
+	streamLogEntries(w, r, func(emit func(api.LogEntry) error) error {
 		return s.searchLogsInScope(r.Context(), q, func(e api.LogEntry) error {
 			if e.Notice == "" {
 				e.Line = mask.Hide(e.Service, e.Line)
@@ -152,7 +166,7 @@ func (s *Server) searchNodeLogs(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	streamJSON(w, func(emit func(api.LogEntry) error) error {
+	streamLogEntries(w, r, func(emit func(api.LogEntry) error) error {
 		return s.backend.LogSearch.SearchNodeLogs(r.Context(), q, r.URL.Query()["scope"], emit)
 	})
 }

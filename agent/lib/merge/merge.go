@@ -28,6 +28,11 @@ type cursor[T any] struct {
 // ByTime returns the items of all sources, oldest first. Items of one source keep their order.
 func ByTime[T any](sources []Source[T], timeOf func(T) time.Time) iter.Seq[T] {
 	return func(yield func(T) bool) {
+		if len(sources) == 1 {
+			sources[0].Items(yield)
+			return
+		}
+
 		waiting := slices.Clone(sources)
 		slices.SortStableFunc(waiting, func(a, b Source[T]) int { return a.Start.Compare(b.Start) })
 

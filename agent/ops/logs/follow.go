@@ -24,6 +24,7 @@ type follower struct {
 type progress struct {
 	next    time.Time // earlier lines have been read
 	parts   []int     // the kept files that have been read
+	hasRead bool      // next follows a line of the container
 	reading bool      // the engine's stream is open
 	// Output without stamps cannot be resumed. It is read in one go, from this many lines before its end.
 	tail     int
@@ -33,10 +34,12 @@ type progress struct {
 func (f *follower) update(src source, change func(*progress)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.containers[src.ID] == nil {
-		f.containers[src.ID] = &progress{next: f.Since}
+	p := f.containers[src.ID]
+	if p == nil {
+		p = &progress{next: f.Since}
+		f.containers[src.ID] = p
 	}
-	change(f.containers[src.ID])
+	change(p)
 }
 
 func (p *progress) advance(to time.Time) {
@@ -66,7 +69,10 @@ func (f *follower) read(ctx context.Context, src source, o engine.Output) iter.S
 	return func(yield func(api.LogEntry) bool) {
 		for e := range f.entries(ctx, src, o) {
 			if f.Follow && e.Notice == "" && !e.Untimed {
-				f.update(src, func(p *progress) { p.advance(e.At.Add(1)) })
+				f.update(src, func(p *progress) {
+					p.advance(e.At.Add(1))
+					p.hasRead = true
+				})
 			}
 			if !yield(e) {
 				return
@@ -87,8 +93,7 @@ func (f *follower) follow(ctx context.Context, emit func(api.LogEntry) error) er
 	send := serialize(emit, stop)
 	copyEntries := func(src source, o engine.Output) {
 		for e := range f.read(ctx, src, o) {
-			isResumed := e.Notice != "" && o.Follow && f.cfg.Timed // by the next look, from the engine or a file
-			if !isResumed && !send(e) {
+			if !send(e) {
 				return
 			}
 		}
@@ -125,6 +130,7 @@ func (f *follower) follow(ctx context.Context, emit func(api.LogEntry) error) er
 func (f *follower) begin(src source) (o engine.Output, due bool) {
 	f.update(src, func(p *progress) {
 		o = engine.Output{Since: p.next, Lines: p.tail, Follow: src.kind == liveContainer}
+		o.Resumes = p.hasRead && f.Grep == "" // the last match may be long before the last line that was read
 		switch {
 		case p.reading || p.followed:
 		case src.kind == liveContainer:

@@ -42,11 +42,20 @@ type nodeStream struct {
 
 	// All lines before complete have been sent, and none after newest. Both are by the node's clock.
 	complete, newest time.Time
-	sent             map[string]time.Time // the last line of each replica
+	sent             map[replica]time.Time // the last line of each
 }
 
+// replica is api.LogEntry.Source as a key that needs no allocation.
+type replica struct {
+	service, job string
+	number       int
+}
+
+func replicaOf(e api.LogEntry) replica { return replica{e.Service, e.Job, e.Number} }
+
 func newNodeStream(s *clusterSearch, n fsm.Node, live chan<- api.LogEntry) *nodeStream {
-	return &nodeStream{search: s, node: n.ID, opened: make(chan struct{}), history: make(chan api.LogEntry, streamBuffer), live: live, sent: map[string]time.Time{}}
+	return &nodeStream{search: s, node: n.ID, opened: make(chan struct{}),
+		history: make(chan api.LogEntry, streamBuffer), live: live, sent: map[replica]time.Time{}}
 }
 
 func (n *nodeStream) historyEntries(yield func(api.LogEntry) bool) {
@@ -65,6 +74,12 @@ func (n *nodeStream) forwardHistory(ctx context.Context) {
 }
 
 func sendTo(ctx context.Context, out chan<- api.LogEntry, e api.LogEntry) error {
+	select {
+	case out <- e: // much cheaper than the select below
+		return nil
+	default:
+	}
+
 	select {
 	case out <- e:
 		return nil
@@ -88,11 +103,15 @@ func (n *nodeStream) run(ctx context.Context) {
 				endHistory()
 				n.complete, reported = e.At, false
 				return nil
+			case e.Notice == api.LogExpired && q.Grep == "":
+				if last, resumes := alreadySent[replicaOf(e)]; resumes && e.Number > 0 && e.At.After(last) {
+					e = lossNotice(e, last, e.At)
+				}
 			case e.Notice == "" && !e.Untimed:
-				if !e.At.After(alreadySent[e.Source()]) {
+				if !e.At.After(alreadySent[replicaOf(e)]) {
 					return nil
 				}
-				n.newest, n.sent[e.Source()] = later(n.newest, e.At), e.At
+				n.newest, n.sent[replicaOf(e)] = later(n.newest, e.At), e.At
 				if out == n.history { // it is in order
 					n.complete = e.At
 				}

@@ -140,6 +140,9 @@ func (s nodeSearch) entries(ctx context.Context, src source, o engine.Output) it
 		var size int
 		var done bool
 		lines := &archive.Splitter{Timed: s.cfg.Timed, Each: func(stamp, text []byte) error {
+			if done {
+				return errReaderDone
+			}
 			if size == 0 {
 				first = archive.StampTime(stamp)
 			}
@@ -159,6 +162,10 @@ func (s nodeSearch) entries(ctx context.Context, src source, o engine.Output) it
 			return nil
 		}}
 
+		o.Lost = func(after, before time.Time) {
+			done = done || !yield(lossNotice(e, after, before))
+		}
+
 		err := s.copySource(ctx, src, o, lines, func() bool { return size > 0 })
 		if !done {
 			err = cmp.Or(lines.Flush(), err)
@@ -168,9 +175,14 @@ func (s nodeSearch) entries(ctx context.Context, src source, o engine.Output) it
 		case src.kind == keptFile && errors.Is(err, fs.ErrNotExist):
 			yield(expiryNotice(e.Service, src.Last))
 		case err != nil:
-			yield(api.LogEntry{Service: e.Service, Node: e.Node, Notice: api.LogIncomplete, Line: fmt.Sprintf("%s on %s: %v", e.Source(), e.Node, err)})
+			if !o.Follow || !s.cfg.Timed { // otherwise the next look resumes, from the engine or a file
+				text := fmt.Sprintf("%s on %s: %v", e.Source(), e.Node, err)
+				yield(api.LogEntry{Service: e.Service, Node: e.Node, Notice: api.LogIncomplete, Line: text})
+			}
 		case src.kind == liveContainer && !o.Follow && size >= archive.RotatedLog && first.After(o.Since.Add(time.Second)):
-			yield(expiryNotice(e.Service, first))
+			notice := expiryNotice(e.Service, first)
+			notice.Number, notice.Node = e.Number, e.Node // for a search that resumes
+			yield(notice)
 		}
 	}
 }
@@ -215,4 +227,12 @@ func (s nodeSearch) copySource(ctx context.Context, src source, o engine.Output,
 
 func expiryNotice(service string, until time.Time) api.LogEntry {
 	return api.LogEntry{At: until, Service: service, Notice: api.LogExpired}
+}
+
+// lossNotice says that lines from the source of an entry are missing between two times.
+func lossNotice(of api.LogEntry, after, before time.Time) api.LogEntry {
+	const layout = time.DateTime + ".000 MST"
+	text := fmt.Sprintf("lost the lines of %s from %s to %s: Docker rotated its log before they were read",
+		of.Source(), after.UTC().Format(layout), before.UTC().Format(layout))
+	return api.LogEntry{At: before, Service: of.Service, Node: of.Node, Notice: api.LogIncomplete, Line: text}
 }

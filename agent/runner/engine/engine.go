@@ -128,7 +128,7 @@ type Mount struct {
 
 	Volume bool // it is a volume even if ReadOnly is set
 	NoCopy bool // a new volume starts without the image's files
-	Copy   bool // it is no volume: Source exists and belongs to this container alone
+	Copy   bool // it is no volume: Source exists, and belongs to this container alone unless it is ReadOnly
 
 	// Owner and Mode override those of a new volume's root.
 	Owner appspec.Owner
@@ -209,6 +209,10 @@ type Output struct {
 	Times  bool      // prefix each line with its time (RFC 3339) and a space
 	// SkipUnfinished leaves out a line that a running container has yet to end, for a caller that follows next.
 	SkipUnfinished bool
+	// Lost, if set, is called between two lines if the engine has deleted those in between before they were read.
+	Lost func(after, before time.Time)
+	// Resumes is set if the caller has read a line from just before Since. If that is gone, so are later ones.
+	Resumes bool
 }
 
 // Event is a container lifecycle event.

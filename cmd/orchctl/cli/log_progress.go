@@ -21,8 +21,14 @@ type LogProgress struct {
 
 	newest time.Time
 	// positions are by node and source, because only there do lines arrive in order.
-	positions map[[2]string]logPosition
+	positions map[logOrigin]logPosition
 	notices   map[api.LogEntry]bool
+}
+
+// logOrigin is a source on a node. The before command has neither a job nor a number.
+type logOrigin struct {
+	node, service, job string
+	number             int
 }
 
 // logPosition is the time of the last line that was shown, and how many lines had that time.
@@ -34,7 +40,7 @@ type logPosition struct {
 // Resume returns the next attempt at a search, and a function that passes its new entries to show.
 func (p *LogProgress) Resume(q api.LogSearch, show func(api.LogEntry) error) (api.LogSearch, func(api.LogEntry) error) {
 	if p.positions == nil {
-		p.positions, p.notices = map[[2]string]logPosition{}, map[api.LogEntry]bool{}
+		p.positions, p.notices = map[logOrigin]logPosition{}, map[api.LogEntry]bool{}
 	}
 
 	if p.Following {
@@ -45,15 +51,18 @@ func (p *LogProgress) Resume(q api.LogSearch, show func(api.LogEntry) error) (ap
 		}
 	}
 
+	resumes := p.Following
 	shown, shownUntil := maps.Clone(p.positions), p.newest
 	return q, func(e api.LogEntry) error {
 		e.At = e.At.UTC() // notices are compared with ==
-		key := [2]string{e.Node, e.Source()}
+		key := logOrigin{e.Node, e.Service, e.Job, e.Number}
 		last := shown[key]
 		switch {
 		case e.Notice != "" && p.notices[e]:
 			return nil
 		case e.Notice == api.LogRevision && e.At.Before(shownUntil):
+			return nil
+		case e.Notice == api.LogExpired && resumes && hasPassed(shown, e.Service, e.At):
 			return nil
 		case e.Notice != "" || e.Untimed:
 		case e.At.Before(last.at):
@@ -72,7 +81,21 @@ func (p *LogProgress) Resume(q api.LogSearch, show func(api.LogEntry) error) (ap
 	}
 }
 
-func (p *LogProgress) remember(key [2]string, e api.LogEntry) {
+// hasPassed reports whether each replica of a service has been shown up to a time, so that older lines are not missed.
+func hasPassed(shown map[logOrigin]logPosition, service string, at time.Time) (passed bool) {
+	for origin, position := range shown {
+		if origin.service != service || origin.number == 0 {
+			continue
+		}
+		if position.at.Before(at) {
+			return false
+		}
+		passed = true
+	}
+	return passed
+}
+
+func (p *LogProgress) remember(key logOrigin, e api.LogEntry) {
 	switch last := p.positions[key]; {
 	case e.Notice != "":
 		if len(p.notices) == maxRememberedNotices {

@@ -130,3 +130,31 @@ func TestLastLinesWithoutNewlineAreNotJoined(t *testing.T) {
 	l.expect(engine.Output{Follow: true, Lines: 2}, "out|err|")
 	l.expect(engine.Output{Follow: true}, "out|err|")
 }
+
+func TestAPIGivesTheSameLinesAsTheFiles(t *testing.T) {
+	for _, terminal := range []bool{false, true} {
+		l := runScriptedLog(t, terminal, `printf '<"\\\\\377>\n'; echo error >&2; a 40000; echo; echo end`)
+		l.waitFor("end")
+		c, err := l.d.api().ContainerInspect(t.Context(), l.id)
+		mustAll(t, err)
+
+		read := func(src logSource, want logRange) (lines string) {
+			j := &lineJoiner{terminal: terminal, emit: func(line logLine) error {
+				lines += fmt.Sprint(line.at, " ", abbreviate(string(line.text)))
+				return nil
+			}}
+			mustAll(t, l.d.readLog(t.Context(), src, want, j))
+			return lines
+		}
+
+		files := logSource{id: l.id}
+		if files.path, files.hasFiles = logPathOf(c); !files.hasFiles {
+			t.Fatalf("the log %+v has no files to read", c.HostConfig.LogConfig)
+		}
+		for _, want := range []logRange{{}, {last: 2}} {
+			if got, fromAPI := read(files, want), read(logSource{id: l.id}, want); got != fromAPI {
+				t.Errorf("terminal %t, %+v: the files have %q, and the API %q", terminal, want, got, fromAPI)
+			}
+		}
+	}
+}

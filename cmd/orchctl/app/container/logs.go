@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/agent/lib/batch"
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/cli/selection"
 	"orch/fsm"
@@ -148,17 +149,19 @@ func (a invocation) searchLogs(ctx context.Context, c *api.Client, search api.Lo
 		return err
 	}
 
+	out := &logPrinter{out: batch.NewWriter(a.Stdout), asJSON: a.Output == "json", timestamps: o.timestamps}
 	var failures []error
 	show := func(e api.LogEntry) (err error) {
 		switch {
 		case e.Notice == "" && o.number > 0 && e.Number != o.number: // of a whole project
 		case e.Notice == "":
-			return a.printLogEntry(e, o.timestamps)
-		case e.Notice == api.LogRevision && a.Output != "json": // each JSON line has its revision
-			_, err = fmt.Fprintln(a.Stdout, "orchd:", e.Line)
+			return out.print(e)
+		case e.Notice == api.LogRevision && !out.asJSON: // each JSON line has its revision
+			_, err = fmt.Fprintln(out.out, "orchd:", e.Line)
 		case e.Notice == api.LogIncomplete && !search.Follow:
 			failures = append(failures, fmt.Errorf("the logs are incomplete: %s", fsm.PlainText(e.Line)))
 		case e.Notice != api.LogRevision && e.Line != "":
+			err = out.out.Flush()
 			fmt.Fprintln(a.Stderr, "warning:", fsm.PlainText(e.Line))
 		}
 
@@ -166,23 +169,34 @@ func (a invocation) searchLogs(ctx context.Context, c *api.Client, search api.Lo
 	}
 
 	if search.Follow {
-		return a.followSearch(ctx, c, search, show)
+		return a.followSearch(ctx, c, search, show, out.out.Flush)
 	}
 
 	err := c.SearchLogs(ctx, search, show)
-	return errors.Join(append(failures, err)...)
+	return errors.Join(append(failures, cmp.Or(err, out.out.Flush()))...)
 }
 
-func (a invocation) printLogEntry(e api.LogEntry, timestamps bool) error {
+// logPrinter prints the lines of a search in batches, because a write for each would take most of the time.
+type logPrinter struct {
+	out                *batch.Writer
+	asJSON, timestamps bool
+	line               []byte
+}
+
+func (p *logPrinter) print(e api.LogEntry) error {
 	if e.Untimed {
 		e.At = time.Time{}
 	}
-	if a.Output == "json" {
-		return a.PrintJSONLine(e)
+	if p.asJSON {
+		return (&cli.Session{Stdout: p.out}).PrintJSONLine(e)
 	}
-	if timestamps && !e.Untimed {
-		e.Line = e.At.Local().Format("2006-01-02T15:04:05.000Z07:00 ") + e.Line
+
+	line := append(append(p.line[:0], e.Source()...), " | "...)
+	if p.timestamps && !e.Untimed {
+		line = e.At.Local().AppendFormat(line, "2006-01-02T15:04:05.000Z07:00 ")
 	}
-	_, err := fmt.Fprintf(a.Stdout, "%s | %s\n", e.Source(), e.Line)
+	p.line = append(append(line, e.Line...), '\n')
+
+	_, err := p.out.Write(p.line)
 	return err
 }

@@ -15,7 +15,7 @@ import (
 // followSearch follows a search until ctx is done or what it follows has been removed. If its node fails, it
 // resumes through any node, and gives up after --timeout without one.
 func (a invocation) followSearch(
-	ctx context.Context, c *api.Client, search api.LogSearch, show func(api.LogEntry) error,
+	ctx context.Context, c *api.Client, search api.LogSearch, show func(api.LogEntry) error, flush func() error,
 ) error {
 	defer func() { c.Close() }()
 	var progress cli.LogProgress
@@ -30,6 +30,10 @@ func (a invocation) followSearch(
 			showErr = each(e)
 			return showErr
 		})
+		if flushErr := flush(); flushErr != nil {
+			return flushErr
+		}
+
 		switch {
 		case ctx.Err() != nil:
 			return nil

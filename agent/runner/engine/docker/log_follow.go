@@ -1,0 +1,145 @@
+package docker
+
+import (
+	"context"
+	"math"
+	"os"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// logPollInterval is the time between looks at a followed log. inotify would allow only 128 readers.
+	logPollInterval = 15 * time.Millisecond
+	// maxUnreadLogFiles bounds the files that wait for a slow reader, and so the disk space that it holds.
+	maxUnreadLogFiles = 6
+)
+
+// logWatcher opens each new file of a log before Docker deletes it, however slowly the files are read.
+type logWatcher struct {
+	path    logPath
+	changed chan struct{} // has a value if there may be more to read
+
+	mu     sync.Mutex
+	unread []*logFile // oldest first, without the one that is being read
+	newest *logFile   // open until it has a successor
+	size   int64      // of newest, at the last look
+}
+
+// follow reads the files, and those that Docker adds, until exited has a value, which it returns. It closes them.
+func (r *logFileReader) follow(ctx context.Context, path logPath, files []*logFile, exited <-chan error) error {
+	w := &logWatcher{path: path, changed: make(chan struct{}, 1), unread: files[1:], newest: files[len(files)-1]}
+	current := files[0]
+	defer func() { closeLogFiles(append(w.unread, current)) }()
+
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	watching.Go(func() { w.run(ctx) })
+
+	var exitErr error
+	for hasExited := false; ctx.Err() == nil; {
+		isComplete := w.hasUnread() // Docker finishes a file before it creates the next
+		if err := r.read(current, math.MaxInt64); err != nil {
+			return err
+		}
+
+		if isComplete {
+			current.Close()
+			if current = w.takeOldest(); current.followsGap {
+				r.streams.noteGap()
+			}
+			continue
+		}
+		if hasExited {
+			return exitErr
+		}
+
+		select {
+		case <-ctx.Done():
+		case <-w.changed:
+		case exitErr = <-exited:
+			hasExited = true
+			w.look()
+		}
+	}
+	return ctx.Err()
+}
+
+func (w *logWatcher) run(ctx context.Context) {
+	tick := time.Tick(logPollInterval)
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick:
+			w.look()
+		}
+	}
+}
+
+// look ignores errors, because a file is missing during a rotation, and after its container's removal.
+func (w *logWatcher) look() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	info, err := os.Stat(w.path.name)
+	if err != nil {
+		return
+	}
+
+	isSame := os.SameFile(info, w.newest.info)
+	if isSame && info.Size() == w.size {
+		return
+	}
+
+	w.size = info.Size()
+	if !isSame {
+		w.openNewFiles()
+	}
+
+	select {
+	case w.changed <- struct{}{}:
+	default:
+	}
+}
+
+func (w *logWatcher) openNewFiles() {
+	files, err := w.path.open()
+	if err != nil {
+		return
+	}
+
+	known := slices.IndexFunc(files, w.newest.isSame) + 1
+	files[0].followsGap = known == 0 // orchd was held up for several rotations
+	closeLogFiles(files[:known])
+	if known == len(files) {
+		return
+	}
+
+	w.unread = append(w.unread, files[known:]...)
+	w.newest = files[len(files)-1]
+
+	if excess := len(w.unread) - maxUnreadLogFiles; excess > 0 {
+		closeLogFiles(w.unread[:excess])
+		w.unread = w.unread[excess:]
+		w.unread[0].followsGap = true
+	}
+}
+
+func (w *logWatcher) hasUnread() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.unread) > 0
+}
+
+func (w *logWatcher) takeOldest() *logFile {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	oldest := w.unread[0]
+	w.unread = w.unread[1:]
+	return oldest
+}
