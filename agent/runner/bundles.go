@@ -2,15 +2,20 @@ package runner
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"orch/agent/lib/disk"
+	"orch/agent/runner/bundles"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
-// copyBundles gives a container that is about to start its own copy of each bundle, beside its
+// copyBundles gives a container that is about to start a copy of each bundle, or a link to a shared copy, beside its
 // files, and adds their mounts to its spec. An existing copy is kept, because the engine may adopt
 // a running container that has it mounted. Copies are not synced, which would slow down every start, so
 // one from an earlier boot is never used.
@@ -20,8 +25,9 @@ func (r *Runner) copyBundles(ctx context.Context, spec *Spec, revision fsm.Revis
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return fmt.Errorf("create directory for files: %w", err)
 		}
+
 		path := filepath.Join(dir, fmt.Sprintf("bundle-%d-%.16s-%s", i, b.Digest[len("sha256:"):], disk.BootID("/")))
-		permissions, err := r.cfg.ExtractBundle(ctx, b.Digest, path, revision.CopyTime(b.Target))
+		permissions, err := r.copyBundle(ctx, path, revision, b)
 		if err != nil {
 			return fmt.Errorf("%s: %w", b.Target, err)
 		}
@@ -34,4 +40,56 @@ func (r *Runner) copyBundles(ctx context.Context, spec *Spec, revision fsm.Revis
 		}
 	}
 	return nil
+}
+
+func (r *Runner) copyBundle(ctx context.Context, path string, revision fsm.Revision,
+	b appspec.Bundle) (bundles.Permissions, error) {
+	extract := func() (bundles.Permissions, error) {
+		return r.cfg.ExtractBundle(ctx, b.Digest, path, revision.CopyTime(b.Target))
+	}
+
+	// Below that level the node may return to an orchd that would delete the shared copies.
+	mayShare := r.views.View().AtLevel() >= fsm.SafeDefaultsLevel && r.cfg.BootID != ""
+	if b.Writable || !mayShare {
+		return extract()
+	}
+	return r.sharedCopies.linkOrExtract(sharedCopyName(r.cfg.BootID, revision, b), path, extract)
+}
+
+// sharedCopyName is equal for the mounts of one project whose copies would be equal, during one boot.
+func sharedCopyName(bootID string, revision fsm.Revision, b appspec.Bundle) string {
+	spec := revision.Spec
+	identity := []any{bootID, spec.Project, b.Digest, revision.CopyTime(b.Target).Unix()}
+
+	inner := mountTargetsBelow(spec, b.Target) // the engine creates their mount points in the copy
+	if spec.Project == "" || len(inner) > 0 {
+		identity = append(identity, spec.Name)
+	}
+	if len(inner) > 0 {
+		identity = append(identity, revision.Build, b.Target, inner)
+	}
+
+	return fmt.Sprintf("%.16x", sha256.Sum256(fmt.Appendln(nil, identity...)))
+}
+
+func mountTargetsBelow(spec appspec.Spec, dir string) []string {
+	targets := slices.Clone(spec.Tmpfs)
+	for _, v := range spec.Volumes {
+		targets = append(targets, v.Target)
+	}
+	for _, f := range spec.Files {
+		targets = append(targets, f.Target)
+	}
+	for _, m := range spec.Mounts {
+		targets = append(targets, m.Target)
+	}
+	for _, b := range spec.Bundles {
+		targets = append(targets, b.Target)
+	}
+	for _, c := range spec.Certificates {
+		targets = append(targets, c.Target)
+	}
+
+	isOutside := func(target string) bool { return !strings.HasPrefix(filepath.Clean(target), dir+"/") }
+	return slices.DeleteFunc(targets, isOutside)
 }

@@ -118,7 +118,8 @@ func (r *Runner) sweepFiles(ctx context.Context, list []Container, busy map[rowK
 
 	busyNow := r.busyRows() // a one-off container may have got its files since the listing
 	for _, f := range dirs {
-		needed := slices.ContainsFunc(list, func(c Container) bool { return c.Name == f.Name() })
+		needed := f.Name() == sharedCopiesDir ||
+			slices.ContainsFunc(list, func(c Container) bool { return c.Name == f.Name() })
 		for _, rows := range []map[rowKey]bool{busy, busyNow} {
 			for k, isBusy := range rows {
 				if !needed && isBusy {
@@ -130,6 +131,8 @@ func (r *Runner) sweepFiles(ctx context.Context, list []Container, busy map[rowK
 			err = errors.Join(err, r.removeFiles(ctx, filepath.Join(r.cfg.FilesDir, f.Name())))
 		}
 	}
+
+	err = errors.Join(err, r.sharedCopies.sweep(func(path string) error { return r.removeAll(ctx, path) }))
 	if err != nil && !r.sweepFailed {
 		r.log.Warn("failed to remove files of deleted containers, retrying", "reason", err)
 	}
@@ -142,7 +145,13 @@ type fileRemover interface {
 	RemoveAll(ctx context.Context, dir string) error
 }
 
+// removeFiles removes the directory of a container.
 func (r *Runner) removeFiles(ctx context.Context, dir string) error {
+	defer r.sharedCopies.noteRemovedLinks()
+	return r.removeAll(ctx, dir)
+}
+
+func (r *Runner) removeAll(ctx context.Context, dir string) error {
 	if remover, ok := r.engine.(fileRemover); ok {
 		return remover.RemoveAll(ctx, dir)
 	}

@@ -168,7 +168,7 @@ func (r *Runner) vacateFilesDir(name string) error {
 		return fmt.Errorf("find the owner of %s: %w", dir, err)
 	}
 
-	if err := os.Rename(dir, filepath.Join(r.cfg.FilesDir, filepath.Base(string(owner)))); err != nil {
+	if err := r.sharedCopies.renameDir(dir, filepath.Join(r.cfg.FilesDir, filepath.Base(string(owner)))); err != nil {
 		return fmt.Errorf("move the files of a kept container: %w", err)
 	}
 	return nil

@@ -164,7 +164,8 @@ type Runner struct {
 	changed      changedServices
 	lastListing  fullListing
 	hints        map[string]string // by run of an exited container; used by passes only
-	sweepFailed  bool              // the last pass failed to remove files; used by passes only
+	sharedCopies sharedCopies
+	sweepFailed  bool // the last pass failed to remove files; used by passes only
 
 	mu          sync.Mutex
 	rowStates   map[rowKey]*rowState
@@ -194,6 +195,7 @@ func New(cfg Config, views Views, propose Proposer, engine Engine) *Runner {
 		rowStates: map[rowKey]*rowState{}, activeTasks: map[taskKey]bool{}, oneOffs: map[string]string{}, exits: map[string]exitEvent{},
 	}
 	r.pins = newPinTracker()
+	r.sharedCopies.filesDir = cfg.FilesDir
 	r.records = openRecordStore(cfg.RecordDir)
 	r.startTracker.seen = map[rowKey]*seenStart{}
 	r.spares.due, r.oomKills = map[string]spareDue{}, map[oomSource]int{}

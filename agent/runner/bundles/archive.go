@@ -20,15 +20,12 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
-	"time"
-
-	"golang.org/x/sys/unix"
 
 	"orch/agent/runner/engine"
 	"orch/fsm/appspec"
 )
 
-// Limits of one bundle. Every node stores it, and every container gets a copy.
+// Limits of one bundle. Every node stores it, and unpacks it for its containers.
 const (
 	MaxSize    = 64 << 20 // bytes of the archive
 	MaxEntries = 10_000
@@ -40,6 +37,8 @@ var (
 	ErrInvalid  = errors.New("invalid bundle")
 )
 
+const copyBufferSize = 64 << 10
+
 // rootName is the first entry of an archive: the directory or file itself.
 const rootName = "content"
 
@@ -48,13 +47,13 @@ func Digest(archive []byte) string { return fmt.Sprintf("sha256:%x", sha256.Sum2
 
 // Pack returns the archive of a directory or file, without the paths for which skip is true.
 // Sockets, pipes and devices are left out.
-func Pack(source string, owners Owners, skip func(path string) bool) ([]byte, error) {
+func Pack(source string, owners Owners, skip func(path string, e fs.DirEntry) bool) ([]byte, error) {
 	resolved, err := filepath.EvalSymlinks(source)
 	if err != nil {
 		return nil, err
 	}
 
-	p := packer{owners: owners}
+	p := packer{owners: owners, buffer: make([]byte, copyBufferSize)}
 	p.tar = tar.NewWriter(&p.archive)
 
 	err = filepath.WalkDir(resolved, func(file string, e fs.DirEntry, err error) error {
@@ -62,7 +61,7 @@ func Pack(source string, owners Owners, skip func(path string) bool) ([]byte, er
 		switch {
 		case err != nil:
 			return err
-		case name == "" || !skip(filepath.Join(source, name)):
+		case name == "" || !skip(filepath.Join(source, name), e):
 			return p.add(path.Join(rootName, name), file, e)
 		case e.IsDir():
 			return filepath.SkipDir
@@ -81,6 +80,12 @@ func Pack(source string, owners Owners, skip func(path string) bool) ([]byte, er
 	}
 
 	return p.archive.Bytes(), nil
+}
+
+// OpenRegular opens a regular file for reading. It takes fewer system calls than os.Open, which makes every file
+// non-blocking and then blocking again.
+func OpenRegular(name string) (*os.File, error) {
+	return os.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 }
 
 // PackFile returns the archive of a single file.
@@ -112,6 +117,7 @@ type packer struct {
 	tar     *tar.Writer
 	owners  Owners
 	entries int
+	buffer  []byte
 }
 
 func (p *packer) add(name, file string, e fs.DirEntry) error {
@@ -131,7 +137,7 @@ func (p *packer) add(name, file string, e fs.DirEntry) error {
 			return err
 		}
 	case 0:
-		f, err := os.Open(file)
+		f, err := OpenRegular(file)
 		if err != nil {
 			return err
 		}
@@ -166,7 +172,12 @@ func (p *packer) add(name, file string, e fs.DirEntry) error {
 	if err := p.tar.WriteHeader(header); err != nil {
 		return err
 	}
-	if _, err := io.CopyN(p.tar, content, header.Size); err != nil {
+
+	n, err := io.CopyBuffer(p.tar, io.LimitReader(content, header.Size), p.buffer)
+	if err == nil && n < header.Size {
+		err = io.ErrUnexpectedEOF
+	}
+	if err != nil {
 		return fmt.Errorf("read %s: %w", file, err)
 	}
 
@@ -208,67 +219,4 @@ func readEntries(r io.Reader, visit func(h *tar.Header, content io.Reader) error
 			return err
 		}
 	}
-}
-
-// extract unpacks an archive to rootName in dir. Its entries get that time, unless it is zero.
-func extract(r io.Reader, dir string, modified time.Time) error {
-	root, err := os.OpenRoot(dir)
-	if err != nil {
-		return err
-	}
-	defer root.Close()
-
-	var names []string
-	err = readEntries(r, func(h *tar.Header, content io.Reader) error {
-		names = append(names, h.Name)
-		return extractEntry(root, h, content)
-	})
-	if err != nil || modified.IsZero() {
-		return err
-	}
-
-	// Each new entry changes the time of its directory, so the times come last. Root.Chtimes would follow a link.
-	at := unix.NsecToTimeval(modified.UnixNano())
-	for _, name := range names {
-		if err := unix.Lutimes(filepath.Join(dir, name), []unix.Timeval{at, at}); err != nil {
-			return fmt.Errorf("set the time of %s: %w", name, err)
-		}
-	}
-	return nil
-}
-
-// extractEntry leaves the setgid bit to the engine, because orchd's systemd unit forbids it.
-func extractEntry(root *os.Root, h *tar.Header, content io.Reader) (err error) {
-	mode := h.FileInfo().Mode() & (fs.ModePerm | fs.ModeSticky)
-	switch h.Typeflag {
-	case tar.TypeSymlink:
-		err = root.Symlink(h.Linkname, h.Name)
-	case tar.TypeDir:
-		err, mode = root.Mkdir(h.Name, 0o700), mode|0o700 // an unprivileged orchd has to fill and remove it
-	default:
-		err = createFile(root, h.Name, content)
-	}
-	if err != nil {
-		return err
-	}
-
-	if os.Geteuid() == 0 {
-		if err := root.Lchown(h.Name, h.Uid, h.Gid); err != nil {
-			return err
-		}
-	}
-	if h.Typeflag == tar.TypeSymlink {
-		return nil
-	}
-
-	return root.Chmod(h.Name, mode)
-}
-
-func createFile(root *os.Root, name string, content io.Reader) error {
-	f, err := root.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(f, content)
-	return errors.Join(err, f.Close())
 }

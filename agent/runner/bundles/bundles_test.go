@@ -29,7 +29,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-func skipNothing(string) bool { return false }
+func skipNothing(string, fs.DirEntry) bool { return false }
 
 func writeTree(t *testing.T) string {
 	dir := filepath.Join(t.TempDir(), "conf")
@@ -83,7 +83,7 @@ func TestCopyHasContentModesAndLinks(t *testing.T) {
 
 func TestDigestFollowsContentOnly(t *testing.T) {
 	digest := func(dir string) string {
-		archive, err := Pack(dir, KeepOwners, func(p string) bool { return filepath.Base(p) == "skipped" })
+		archive, err := Pack(dir, KeepOwners, func(_ string, e fs.DirEntry) bool { return e.Name() == "skipped" })
 		must(t, err)
 		return Digest(archive)
 	}

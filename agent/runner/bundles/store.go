@@ -2,6 +2,7 @@ package bundles
 
 import (
 	"archive/tar"
+	"bufio"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -155,7 +156,9 @@ func verify(f *os.File, digest string) (p Permissions, err error) {
 	case fmt.Sprintf("sha256:%x", hash.Sum(nil)) != digest:
 		return p, fmt.Errorf("%w: the content does not have the digest %s", ErrInvalid, digest)
 	}
-	err = readEntries(io.NewSectionReader(f, 0, size), func(h *tar.Header, _ io.Reader) error {
+
+	archive := bufio.NewReaderSize(io.NewSectionReader(f, 0, size), copyBufferSize)
+	err = readEntries(archive, func(h *tar.Header, _ io.Reader) error {
 		p.add(h)
 		return nil
 	})

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -14,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
+	"orch/agent/api/specfile"
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/cli/await"
 	"orch/cmd/orchctl/compose"
@@ -82,14 +84,26 @@ func (a *applier) holdLocks() (unlock func(error) error) {
 
 // projectsToLock parses the files only to learn their projects. All that convert reads must be read under the lock.
 func (a *applier) projectsToLock(in compose.Input) ([]string, error) {
+	draft := in
+	draft.WithoutMountContent = true
+
 	var output strings.Builder
-	session, silent := a.Session, *a.Session
-	a.Session, silent.Stderr = &silent, &output
-	file, err := a.parseForCluster(in)
-	a.Session, a.report = session, composeReport{}
+	projects, err := a.parseProjects(draft, &output)
+	if _, isInFiles := errors.AsType[specfile.Error](err); isInFiles { // the mounts' content may change the faults
+		output.Reset()
+		projects, err = a.parseProjects(in, &output)
+	}
 	if err != nil {
 		fmt.Fprint(a.Stderr, &output)
 	}
+	return projects, err
+}
+
+func (a *applier) parseProjects(in compose.Input, stderr io.Writer) ([]string, error) {
+	session, silent := a.Session, *a.Session
+	a.Session, silent.Stderr = &silent, stderr
+	file, err := a.parseForCluster(in)
+	a.Session, a.report = session, composeReport{}
 	return slices.Sorted(slices.Values(projectsOf(file.specs))), err
 }
 

@@ -36,7 +36,7 @@ type fileVisitor func(mountedFile)
 func visitMountedFiles(spec appspec.Spec, binds compose.Binds, visit fileVisitor) {
 	for _, f := range spec.Files {
 		content, _ := f.Bytes() // the spec is valid
-		visit.file(f.Target, "", bytes.NewReader(content))
+		visit.file(f.Target, "", content)
 	}
 
 	for _, b := range spec.Bundles {
@@ -61,15 +61,16 @@ func visitMountedFiles(spec appspec.Spec, binds compose.Binds, visit fileVisitor
 }
 
 // file visits the file with that name in the mount at target. The name of the mount itself is empty.
-func (visit fileVisitor) file(target, name string, r io.Reader) {
-	content, _ := io.ReadAll(io.LimitReader(r, maxVisitedFileSize))
+func (visit fileVisitor) file(target, name string, content []byte) {
+	content = content[:min(len(content), maxVisitedFileSize)]
 	if len(content) > 0 && bytes.IndexByte(content, 0) < 0 {
 		visit(mountedFile{path: path.Join(target, name), content: content, isMount: name == ""})
 	}
 }
 
 func (visit fileVisitor) bundle(target string, archive []byte) {
-	r := tar.NewReader(bytes.NewReader(archive))
+	unread := bytes.NewReader(archive)
+	r := tar.NewReader(unread)
 	for {
 		header, err := r.Next()
 		if err != nil {
@@ -77,7 +78,7 @@ func (visit fileVisitor) bundle(target string, archive []byte) {
 		}
 
 		_, name, _ := strings.Cut(header.Name, "/") // the first element stands for the mount itself
-		visit.file(target, name, r)
+		visit.file(target, name, archive[len(archive)-unread.Len():][:header.Size])
 	}
 }
 
@@ -100,7 +101,8 @@ func (visit fileVisitor) localPath(target, source string) {
 
 		if f, err := os.Open(file); err == nil {
 			defer f.Close()
-			visit.file(target, strings.TrimPrefix(file, root), f)
+			content, _ := io.ReadAll(io.LimitReader(f, maxVisitedFileSize))
+			visit.file(target, strings.TrimPrefix(file, root), content)
 		}
 		return nil
 	})

@@ -104,7 +104,17 @@ type dirContent struct {
 func (c dirContent) hasData() bool { return c.stateFile != "" || c.sqliteFile != "" }
 
 // isNeverCopied is true of .git, which changes when no file does, and of a dev cluster's keys and volumes.
-func isNeverCopied(path string) bool { return filepath.Base(path) == ".git" || isDevCluster(path) }
+func isNeverCopied(path string, e fs.DirEntry) bool {
+	return e.Name() == ".git" || (!e.Type().IsRegular() && isDevCluster(path))
+}
+
+func (cr *converter) contentOf(dir *plannedDir) dirContent {
+	if cr.input.WithoutMountContent {
+		_, err := os.Stat(dir.path)
+		return dirContent{missing: err != nil, occupied: err == nil}
+	}
+	return scanDirectory(dir.path, cr.volumesIn(dir))
+}
 
 // scanDirectory examines a directory without the subdirectories in except. It stops as soon as the
 // directory is known to be too large or unreadable.
@@ -120,7 +130,7 @@ func scanDirectory(dir string, except []string) (c dirContent) {
 		switch {
 		case err != nil || name == ".":
 			return err
-		case e.IsDir() && (isNeverCopied(file) || slices.Contains(except, file)):
+		case e.IsDir() && (isNeverCopied(file, e) || slices.Contains(except, file)):
 			return fs.SkipDir
 		case !e.IsDir() && placeholderRE.MatchString(e.Name()):
 			return nil
@@ -128,25 +138,17 @@ func scanDirectory(dir string, except []string) (c dirContent) {
 			return nil
 		}
 
-		info, err := e.Info()
-		if err != nil {
-			return err
-		}
-
-		entries++
+		var start fileStart
 		if e.Type().IsRegular() {
-			size += info.Size()
-			if err := checkReadable(file); err != nil {
+			if start, err = readFileStart(file); err != nil {
 				return err
 			}
 		}
 
-		if c.stateFile == "" && !slices.ContainsFunc(strings.Split(name, "/"), dependencyDirRE.MatchString) {
-			if isStateFile(file) {
-				c.stateFile = e.Name()
-			} else if c.sqliteFile == "" && isSQLite(file) {
-				c.sqliteFile = e.Name()
-			}
+		entries++
+		size += start.size
+		if c.stateFile == "" {
+			c.noteData(file, name, e, start)
 		}
 
 		c.tooLarge = entries >= bundles.MaxEntries || size+int64(entries)*headerSize > bundles.MaxSize
@@ -162,12 +164,46 @@ func scanDirectory(dir string, except []string) (c dirContent) {
 	return c
 }
 
-func checkReadable(file string) error {
-	f, err := os.Open(file)
-	if err != nil {
-		return err
+// noteData records an entry that shows data, unless it belongs to a dependency.
+func (c *dirContent) noteData(file, name string, e fs.DirEntry, start fileStart) {
+	isState := isStateFile(file)
+	mayBeSQLite := start.hasSQLiteHeader || e.Type() == fs.ModeSymlink
+	isFirstDatabase := c.sqliteFile == "" && mayBeSQLite && isSQLite(file)
+	if !isState && !isFirstDatabase {
+		return
 	}
-	return f.Close()
+
+	if slices.ContainsFunc(strings.Split(name, "/"), dependencyDirRE.MatchString) {
+		return
+	}
+	if isState {
+		c.stateFile = e.Name()
+	} else {
+		c.sqliteFile = e.Name()
+	}
+}
+
+// fileStart is what a scan learns by opening a regular file once.
+type fileStart struct {
+	size            int64
+	hasSQLiteHeader bool
+}
+
+func readFileStart(file string) (fileStart, error) {
+	f, err := bundles.OpenRegular(file)
+	if err != nil {
+		return fileStart{}, err
+	}
+	defer f.Close()
+
+	info, err := f.Stat()
+	if err != nil {
+		return fileStart{}, err
+	}
+
+	var header [len(sqliteMagic)]byte
+	n, _ := f.Read(header[:]) // packing reports an error
+	return fileStart{info.Size(), string(header[:n]) == sqliteMagic}, nil
 }
 
 // isInside reports whether p lies below dir.

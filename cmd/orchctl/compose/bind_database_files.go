@@ -23,10 +23,12 @@ var (
 	embeddedDBRE = regexp.MustCompile(`(?i)\.(sqlite\d?|duckdb|bolt|mv\.db)$`)
 )
 
+const sqliteMagic = "SQLite format 3\x00"
+
 // isSQLite goes by the header. It leaves out the results of Python's coverage tool, which many checkouts have.
 func isSQLite(file string) bool {
-	const header = "SQLite format 3\x00"
-	return !strings.HasPrefix(filepath.Base(file), ".coverage") && string(readStart(file, int64(len(header)))) == header
+	isCoverage := strings.HasPrefix(filepath.Base(file), ".coverage")
+	return !isCoverage && string(readStart(file, int64(len(sqliteMagic)))) == sqliteMagic
 }
 
 // runsWithWritableCopy reports whether a service already has a copy at target that it can write to.

@@ -19,7 +19,7 @@ func (cr *converter) decideDirectory(dir *plannedDir) {
 		return
 	}
 
-	dir.content = scanDirectory(dir.path, cr.volumesIn(dir))
+	dir.content = cr.contentOf(dir)
 	running := cr.runsWithVolume(dir.volume)
 	if !running && dir.chosen == "" && dir.assetBuilder() == "" {
 		cr.leaveOutCode(dir)

@@ -152,7 +152,7 @@ func (cr *converter) packDirectory(dir *plannedDir, at []string) (err error) {
 	}
 	archive, volumes := bundles.EmptyDirectory(), cr.volumesIn(dir)
 	if !dir.content.missing {
-		skip := func(p string) bool { return isNeverCopied(p) || slices.Contains(volumes, p) }
+		skip := func(p string, e fs.DirEntry) bool { return isNeverCopied(p, e) || slices.Contains(volumes, p) }
 		archive, err = cr.pack(dir.path, skip, at)
 	}
 	if err == nil {

@@ -252,3 +252,22 @@ func FuzzDockerfileCopies(f *testing.F) {
 		}
 	})
 }
+
+func TestWithoutMountContentNothingIsPacked(t *testing.T) {
+	file := writeProject(t, localFiles{"site/index.html": "content of the page", "site/.env": "A=1"})
+	content := []byte("name: p\nservices:\n  web: {image: nginx, volumes: ['./site:/site:ro']}\n")
+
+	for _, without := range []bool{false, true} {
+		in := Input{Files: []File{{file, content}}, WithoutMountContent: without}
+		p, err := ReadFiles(t.Context(), in, func([]appspec.Spec) Cluster { return Cluster{} })
+		if err != nil || p.Name != "p" || len(p.Specs[0].Bundles) != 1 {
+			t.Fatalf("project = %+v, %v; want p with one bundle", p, err)
+		}
+
+		isPacked := bytes.Contains(p.Binds.Bundles[p.Specs[0].Bundles[0].Digest], []byte("content of the page"))
+		isSearched := strings.Contains(fmt.Sprint(p.Notes), "site/.env")
+		if isPacked == without || isSearched == without {
+			t.Errorf("WithoutMountContent = %t: packed %t, searched %t", without, isPacked, isSearched)
+		}
+	}
+}

@@ -33,6 +33,10 @@ const maxListedFiles = 5
 // walkMount calls visit for what a container sees through a mount, with names relative to the
 // directory. It leaves out dependencies, tooling and whatever it cannot read.
 func (cr *converter) walkMount(dir *plannedDir, u *bindUse, visit func(name string, e fs.DirEntry) error) {
+	if cr.input.WithoutMountContent {
+		return
+	}
+
 	volumes := cr.volumesIn(dir)
 	fs.WalkDir(os.DirFS(dir.path), ".", func(name string, e fs.DirEntry, err error) error { // nothing returns an error
 		if err != nil || name == "." {

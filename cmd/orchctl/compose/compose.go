@@ -111,6 +111,8 @@ type Input struct {
 	TakeOver bool
 	// ListRefusals puts the errors about mounted databases into Binds.Refusals, so that the caller can show a plan first.
 	ListRefusals bool
+	// WithoutMountContent does not look into mounted directories, and packs nothing. The specs cannot be applied.
+	WithoutMountContent bool
 
 	workingDir string // set by FindFiles; its .env file is read as well
 }
@@ -164,6 +166,7 @@ type converter struct {
 	faultyLines map[int]bool
 	textUses    map[string][]textUse // see markUses
 
+	usedEnvFiles   map[string]bool // by absolute path; see isEnvFile
 	envFilesToCopy []includedEnvFile
 	copies         map[string]string // the paths of decoded copies, by the names of their files
 }

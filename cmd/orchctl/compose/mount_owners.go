@@ -3,6 +3,7 @@ package compose
 import (
 	"cmp"
 	"fmt"
+	"io/fs"
 	"os"
 	"slices"
 	"strconv"
@@ -207,7 +208,11 @@ func (cr *converter) sealPrivateFiles(s types.ServiceConfig, m *serviceMounts) {
 }
 
 // pack returns the bundle of a local directory or file, with its owners if the cluster can keep them.
-func (cr *converter) pack(source string, skip func(path string) bool, at []string) ([]byte, error) {
+func (cr *converter) pack(source string, skip func(string, fs.DirEntry) bool, at []string) ([]byte, error) {
+	if cr.input.WithoutMountContent {
+		return bundles.EmptyDirectory(), nil
+	}
+
 	archive, err := bundles.Pack(source, bundles.KeepOwners, skip)
 	if err != nil || cr.hasSafeDefaults() {
 		return archive, err

@@ -22,12 +22,29 @@ func (cr *converter) isEnvFile(file string) bool {
 	if name := filepath.Base(file); envFileRE.MatchString(name) && !templateRE.MatchString(name) {
 		return true
 	}
+
+	if cr.usedEnvFiles == nil {
+		cr.usedEnvFiles = cr.findUsedEnvFiles()
+	}
+	absolute, err := filepath.Abs(file)
+	return err == nil && cr.usedEnvFiles[absolute]
+}
+
+func (cr *converter) findUsedEnvFiles() map[string]bool {
+	files := slices.Clone(cr.variables.files)
 	for _, s := range cr.project.Services {
-		if slices.ContainsFunc(s.EnvFiles, func(f types.EnvFile) bool { return f.Path == file }) {
-			return true
+		for _, f := range s.EnvFiles {
+			files = append(files, f.Path)
 		}
 	}
-	return slices.ContainsFunc(cr.variables.files, func(f string) bool { return samePath(f, file) })
+
+	used := map[string]bool{}
+	for _, file := range files {
+		if absolute, err := filepath.Abs(file); err == nil {
+			used[absolute] = true
+		}
+	}
+	return used
 }
 
 // isSecretConfig reports whether a top-level config has secrets or values from .env.
