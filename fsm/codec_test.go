@@ -261,6 +261,9 @@ func TestGoldenSnapshotsCoverEveryField(t *testing.T) {
 	snapshots["snapshot-level-23-regression"] = regressionSnapshot()
 	snapshots["snapshot-level-23-update-order"] = updateOrderSnapshot()
 	snapshots["snapshot-level-23-run"] = runSnapshot()
+	snapshots["snapshot-level-23-proven-restart"] = &State{Level: 23, Applied: 9, Services: []Service{
+		{Name: "web", Spec: alertSpec(), Revisions: []Revision{
+			{Number: 2, Build: 2, Spec: alertSpec(), ProvenRestart: true}}}}}
 	snapshots["snapshot-level-18-public-api"] = publicAPISnapshot()
 	snapshots["snapshot-level-23-mount-owners"] = mountOwnerSnapshot()
 	snapshots["snapshot-level-19-check-trial"] = checkTrialSnapshot()

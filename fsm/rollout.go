@@ -37,6 +37,8 @@ type Revision struct {
 	Reason  string    `json:"reason,omitempty"`
 	Code    CauseCode `json:"code,omitempty" level:"19"`
 	Ended   int64     `json:"ended,omitempty"` // timestamp of the outcome, ms
+	// ProvenRestart is set for a restart that changes nothing in a version that has been rolled out.
+	ProvenRestart bool `json:"proven_restart,omitempty" level:"23"`
 	// Responses compares its build with the one that it replaced, while both were serving.
 	Responses Comparison `json:"responses,omitzero" level:"15"`
 	// Regression is kept only with the default error limit.
@@ -186,7 +188,7 @@ func (d *draft) responseWaitStart(sv Service) int64 {
 		}
 	}
 
-	return max(d.Stamp, healthySince+sv.Spec.SteadyFor().Milliseconds())
+	return max(d.Stamp, healthySince+sv.SteadyFor().Milliseconds())
 }
 
 // ResponseReport is what the proxy of one node has seen of the current rollout.

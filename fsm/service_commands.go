@@ -216,6 +216,7 @@ func (p PutService) put(d *draft) (any, error) {
 		r.TookKeptEnv = d.AtLevel() >= IntegrityLevel && !p.Shadowed && !appspec.SameEnvSet(old.Spec, p.Spec)
 		s.forgetDownContainers(r.Build)
 		r.Migrations = p.After
+		r.ProvenRestart = d.isProvenRestart(old, r)
 		d.addRevision(s, r)
 		d.dropSucceededMigrations()
 	}

@@ -76,7 +76,8 @@ func (s *State) unmetConditions(sv Service) []string {
 	}
 	return filter(sortedKeys(sv.Spec.DependsOn), func(name string) bool {
 		condition, _ := sv.Spec.DependencyOn(name)
-		return !s.meetsCondition(name, condition)
+		overlaps := condition == appspec.ConditionHealthy && s.overlapsRestart(sv, name)
+		return !overlaps && !s.meetsCondition(name, condition)
 	})
 }
 

@@ -144,7 +144,7 @@ func (r Row) withState(v *fsm.State, c fsm.Container, now int64) Row {
 	sv, _ := v.Service(c.Service)
 	r.State = ContainerState(v, sv, c, now)
 	r.Started = TimeOf(c.Began)
-	r.SteadyInMS = steadyIn(sv, c, now)
+	r.SteadyInMS = sv.SteadyIn(c, now)
 	// Failures is all that is known about the restarts below level 18.
 	r.Restarts = max(c.Restarts.Count, c.Failures)
 	r.LastRestart = Restart{TimeOf(c.Restarts.At), DisplayRowReason(c.Restarts.Reason)}
@@ -164,16 +164,6 @@ func (r Row) withState(v *fsm.State, c fsm.Container, now int64) Row {
 		r.Reason = withNodeStatus(r.Reason, c.Node, n.Status)
 	}
 	return r
-}
-
-// steadyIn returns how much longer (ms) a row must stay healthy to prove the build that is being rolled out.
-func steadyIn(sv fsm.Service, c fsm.Container, now int64) int64 {
-	newest := sv.Newest()
-	isOnTrial := newest.Outcome == fsm.Rolling && c.Build == newest.Build && !sv.BuildWasGood(c.Build)
-	if !isOnTrial || !c.IsHealthy() {
-		return 0
-	}
-	return max(0, c.Since+sv.Spec.SteadyFor().Milliseconds()-now)
 }
 
 // WithUnscheduled adds the containers that have no row: finished ones, and the first of each service that waits.

@@ -45,7 +45,8 @@ func TestSteadyCountsDownOnlyForHealthyNewContainers(t *testing.T) {
 	} {
 		newest := fsm.Revision{Number: 2, Build: c.newestBuild, Outcome: fsm.Rolling}
 		row := fsm.Container{Build: c.build, Status: c.healthy, Since: 1000, Desired: fsm.Running, Observed: fsm.Running}
-		if got := steadyIn(fsm.Service{Revisions: []fsm.Revision{good, newest}}, row, c.now); got != c.want {
+		sv := fsm.Service{Revisions: []fsm.Revision{good, newest}}
+		if got := sv.SteadyIn(row, c.now); got != c.want {
 			t.Errorf("%s: %d ms are left, want %d", name, got, c.want)
 		}
 	}

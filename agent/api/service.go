@@ -77,6 +77,9 @@ type RevisionProgress struct {
 	// Waiting says which dependencies it waits for. Blocked is set if the user has to act.
 	Waiting string `json:"waiting,omitempty"`
 	Blocked bool   `json:"blocked,omitempty"`
+	// AllowsDependents is set during a restart once the services that depend on this one may be restarted too.
+	// The cluster replaces their containers after this service's.
+	AllowsDependents bool `json:"allows_dependents,omitempty"`
 }
 
 // History returns the revisions of a service, newest first.

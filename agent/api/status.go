@@ -102,6 +102,8 @@ type ServiceSettings struct {
 	StopsFirst bool `json:"stops_first,omitempty"`
 	// Preview is set if its project is a preview.
 	Preview bool `json:"preview,omitempty"`
+	// Steady is rollout.steady, if the spec sets it.
+	Steady appspec.Duration `json:"steady,omitempty"`
 }
 
 // Overview returns the state of the cluster with all its containers.

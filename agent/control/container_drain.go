@@ -6,11 +6,14 @@ import (
 	"sync"
 	"time"
 
+	"orch/agent/lib/backoff"
 	"orch/fsm"
 )
 
 // drainLoop stops draining containers once no node sends them requests.
 func (t *leaderTerm) drainLoop(ctx context.Context) error {
+	var newestDrain uint64
+	var passes int // since that drain began
 	return t.runPasses(ctx, noKick, func(ctx context.Context) (time.Duration, error) {
 		v := t.views.View()
 		if !anyRowStopping(v) {
@@ -21,8 +24,23 @@ func (t *leaderTerm) drainLoop(ctx context.Context) error {
 		if onlySlowDrains(v, t.cfg.Now()) {
 			return t.cfg.Interval, err
 		}
-		return drainInterval, err
+
+		passes++
+		if index := newestDrainIndex(v); index > newestDrain {
+			newestDrain, passes = index, 0
+		}
+		return backoff.Doubled(firstDrainInterval, passes, drainInterval), err
 	})
+}
+
+// newestDrainIndex returns the highest index of a draining row, or 0.
+func newestDrainIndex(v *fsm.State) (index uint64) {
+	for _, row := range v.Containers {
+		if row.Desired == fsm.Draining {
+			index = max(index, row.Index)
+		}
+	}
+	return index
 }
 
 // onlySlowDrains reports whether all rows that should stop are in the extension of drainDeadline, or wait for an

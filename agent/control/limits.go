@@ -70,6 +70,9 @@ const (
 	// drainInterval is the time between checks for in-flight requests. It is short so that a
 	// scale-down finishes soon after the last response.
 	drainInterval = 100 * time.Millisecond
+	// firstDrainInterval doubles up to drainInterval. The first check usually comes before the proxies know of
+	// the drain, which takes them milliseconds.
+	firstDrainInterval = 5 * time.Millisecond
 	// reportTimeout limits the status request to one node. A node that does not respond delays a
 	// drain until the deadline, or until the node is marked dead.
 	reportTimeout = 500 * time.Millisecond

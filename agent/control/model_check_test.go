@@ -374,7 +374,7 @@ func (m *clusterModel) allowedOutage(sv fsm.Service, c fsm.Command) (replicas in
 // checkSteady looks in the log for a container that has proved a new version.
 func (m *clusterModel) checkSteady(c fsm.EndRollout, before *fsm.State) {
 	sv, _ := before.Service(c.Service)
-	build, steady := sv.Newest().Build, sv.Spec.SteadyFor().Milliseconds()
+	build, steady := sv.Newest().Build, sv.SteadyFor().Milliseconds()
 	if c.Outcome != fsm.Good || sv.Spec.RunOnce || sv.BuildWasGood(build) {
 		return
 	}

@@ -101,6 +101,9 @@ func (s *replicaSet) shouldDelayRenewal(v *fsm.State, row fsm.Container, now int
 	if row.Build != s.service.Newest().Build && judgeErrors(v, s.service, now).holds() {
 		return true // also an unhealthy row, for which a failing version would do no better
 	}
+	if row.Build != s.service.Newest().Build && awaitedRestart(v, s.service) != "" {
+		return true
+	}
 
 	return s.awaitsSteadyWorker(row) || (s.replicated && s.awaitsSteadyReplica(v, row))
 }

@@ -118,7 +118,7 @@ func (t *leaderTerm) loops() []leaderLoop {
 		{"health", newHealthChecker(t).run},
 		{"readiness", newReadinessChecker(t).run},
 		{"scale", t.scaleLoop},
-		{"rows", t.planLoop(planRolloutAndRows)},
+		{"rows", t.timedPlanLoop(planRolloutAndRows, timeUntilSteady)},
 		{"drain", t.drainLoop},
 		{"tasks", t.planLoop(planTasks)},
 		{"sleep", t.planLoop(planSleep)},
@@ -211,6 +211,12 @@ func noKick() <-chan struct{} { return nil }
 
 // planLoop returns a loop that proposes the actions of a plan at each pass.
 func (t *leaderTerm) planLoop(plan func(v *fsm.State, now int64) []Action) func(context.Context) error {
+	return t.timedPlanLoop(plan, func(_ *fsm.State, _ int64, limit time.Duration) time.Duration { return limit })
+}
+
+// timedPlanLoop is planLoop for a plan that knows when its next pass is due, if that is within the limit.
+func (t *leaderTerm) timedPlanLoop(plan planFunc,
+	dueIn func(v *fsm.State, now int64, limit time.Duration) time.Duration) func(context.Context) error {
 	plan = t.skipSleepers(plan)
 	return func(ctx context.Context) error {
 		images := newImageChecker(&t.cfg)
@@ -218,8 +224,8 @@ func (t *leaderTerm) planLoop(plan func(v *fsm.State, now int64) []Action) func(
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		return t.runPasses(ctx, images.kick, func(ctx context.Context) (time.Duration, error) {
-			v := t.views.View()
-			return t.cfg.Interval, t.proposeAll(ctx, images.confirmedActions(ctx, v, plan(v, t.cfg.Now())))
+			v, now := t.views.View(), t.cfg.Now()
+			return dueIn(v, now, t.cfg.Interval), t.proposeAll(ctx, images.confirmedActions(ctx, v, plan(v, now)))
 		})
 	}
 }

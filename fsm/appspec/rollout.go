@@ -58,6 +58,10 @@ const StopFirst = "stop-first"
 // StartFirst in Rollout.Order treats a service as a server, even if it has never listened.
 const StartFirst = "start-first"
 
+// ProvenSteady is the default of Rollout.Steady for a start, and for a restart of a version that has been rolled out.
+// A container without a health check is healthy as soon as it runs, even if it is about to exit.
+const ProvenSteady = 2 * time.Second
+
 // SteadyFor returns how long a new container must stay healthy before a rolling update continues.
 func (s Spec) SteadyFor() time.Duration {
 	return time.Duration(cmp.Or(s.Rollout.Steady, Duration(10*time.Second)))

@@ -87,6 +87,7 @@ func progressOf(v *fsm.State, sv fsm.Service, r fsm.Revision) (p api.RevisionPro
 		p.Completed = sv.Completed()
 		p.RunFailed = sv.Spec.RunOnce && r.Outcome == fsm.Failed && !p.Completed
 		p.Waiting, p.Blocked = v.DependencyWait(sv)
+		p.AllowsDependents = v.AllowsDependents(sv)
 		if r.Outcome == fsm.Rolling && v.FailedMigration(sv) != "" {
 			p.Blocked = false // the leader is about to roll it back
 		}

@@ -67,7 +67,7 @@ func (s *Server) overview(w http.ResponseWriter, r *http.Request) {
 		}
 		o.Services[sv.Name] = api.ServiceSettings{Revision: sv.Newest().Number, Image: sv.Spec.Image, Project: sv.Spec.Project,
 			Scale: sv.Spec.Scale, Manual: sv.Manual, Stopped: sv.Stopped && !sv.Asleep, Removing: sv.Removing, RunOnce: sv.Spec.RunOnce,
-			StopsFirst: v.ServiceStopsFirst(sv), Preview: v.IsPreview(sv.Spec.Project)}
+			StopsFirst: v.ServiceStopsFirst(sv), Preview: v.IsPreview(sv.Spec.Project), Steady: sv.Spec.Rollout.Steady}
 	}
 
 	if n := len(v.Events); n > 0 {

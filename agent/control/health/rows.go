@@ -38,7 +38,7 @@ func IsSteady(sv fsm.Service, row fsm.Container, now int64) bool {
 	if sv.BuildWasGood(row.Build) {
 		return true
 	}
-	return sv.PassesRolloutCheck(row) && milliseconds(now-row.Since) >= sv.Spec.SteadyFor()
+	return sv.PassesRolloutCheck(row) && milliseconds(now-row.Since) >= sv.SteadyFor()
 }
 
 func nodeIsDown(v *fsm.State, row fsm.Container) bool {
