@@ -79,6 +79,8 @@ type ExportStatus struct {
 	// Pending is true while a requested export has not ended. Error is why the last attempt failed.
 	Pending bool   `json:"pending,omitempty"`
 	Error   string `json:"error,omitempty"`
+	// Progress says what a pending export is storing, and how much is left.
+	Progress string `json:"progress,omitempty"`
 
 	Check CheckStatus `json:"check,omitzero"`
 	// Checking is true until a read-back has shown whether the damage in Check still holds.

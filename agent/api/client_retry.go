@@ -27,6 +27,12 @@ const (
 type Sequence struct {
 	// Reconnect returns a client for another node, or its argument if there is none. It may be nil.
 	Reconnect func(context.Context, *Client) *Client
+	// OnWait is called when a request begins, and done when its response does. In between, describe says what the
+	// request waits for, or returns "" if something else is reported. It may be nil.
+	OnWait func(describe func() string) (done func())
+
+	muted     atomic.Int32
+	described atomic.Pointer[requestWait] // one of several concurrent requests
 
 	command        atomic.Pointer[context.Context] // set by RideOutElections
 	responded      atomic.Bool                     // a node has responded, so the address is right
@@ -80,13 +86,7 @@ var requestKinds = map[string]requestKind{
 	"POST /v1/projects/{name}/previews/{preview}": repeatableWrite,
 }
 
-var requestKindMux = func() *http.ServeMux {
-	mux := http.NewServeMux()
-	for pattern := range requestKinds {
-		mux.Handle(pattern, http.NotFoundHandler())
-	}
-	return mux
-}()
+var requestKindMux = muxOf(requestKinds)
 
 func kindOf(r *http.Request) requestKind {
 	// A restart is safe only with a base, which the first attempt makes stale.
@@ -120,10 +120,14 @@ func (s *Sequence) do(c *Client, r *http.Request) (*http.Response, error) {
 	drops := 0
 	var unknownErr error // of the last attempt that may have taken effect
 
+	wait, done := s.watch(c, r)
+	defer done()
+
 	for {
 		attemptStart := time.Now()
 		resp, result, err := c.currentNode().attempt(r)
 		s.record(kind, result, resp)
+		wait.attempt.Store(result)
 		if result == final {
 			return afterUnknownOutcome(resp, err, unknownErr)
 		}

@@ -210,7 +210,8 @@ func backupProgressOf(v *fsm.State, key string, after uint64) api.BackupProgress
 	case p.Copy.ID != 0 && standby.Status == fsm.NodeDead:
 		p.Error = fmt.Sprintf("node %s went down before it stored the standby copy in the repository; run the command again", p.Copy.Node)
 	case p.Copy.ID != 0:
-		p.Pending = p.Copy.Node + " is storing the copy in the repository"
+		p.Pending = fmt.Sprintf("%s is storing the copy in the repository (%s)", p.Copy.Node,
+			units.BytesSize(float64(p.Copy.Bytes)))
 	case b.FailedID > after:
 		p.Error = b.CopyFailure.Reason
 	case b.Run.ID > after:

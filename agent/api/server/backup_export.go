@@ -27,6 +27,8 @@ type ClusterRestorer interface {
 	RestoreCluster(ctx context.Context, r api.ClusterRestoreRequest, by string, progress func(string)) (api.ClusterRestoreReport, error)
 	// Losses lists what the loss of all machines would cost.
 	Losses(v *fsm.State) []api.Loss
+	// ExportProgress describes the export that the leader is storing, or returns "".
+	ExportProgress(ctx context.Context) string
 }
 
 func exportStatus(v *fsm.State) *api.ExportStatus {
@@ -54,7 +56,11 @@ func (s *Server) getExport(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	writeJSON(w, http.StatusOK, exportStatus(s.view()))
+	status := exportStatus(s.view())
+	if status != nil && status.Pending && s.backend.Exports != nil {
+		status.Progress = s.backend.Exports.ExportProgress(api.WithHop(r))
+	}
+	writeJSON(w, http.StatusOK, status)
 }
 
 func (s *Server) requestExport(w http.ResponseWriter, r *http.Request) {

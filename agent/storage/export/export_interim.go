@@ -36,21 +36,27 @@ func (s exportedService) attachmentKeys() (keys []string) {
 	return keys
 }
 
-// postponedAttachments returns the keys of the attachments that are neither stored nor used by an urgent project.
-func (e export) postponedAttachments(stored map[string]attachment, urgent []string) map[string]bool {
-	postponed := map[string]bool{}
+// missingAttachments returns the keys of the attachments that are not stored.
+func (e export) missingAttachments(stored map[string]attachment) map[string]bool {
+	missing := map[string]bool{}
 	for _, image := range e.Images {
-		postponed[image.Key] = true
+		missing[image.Key] = true
 	}
 	for _, s := range e.Services {
 		for _, b := range s.Spec.Bundles {
-			postponed[b.Digest] = true
+			missing[b.Digest] = true
 		}
 	}
 
 	for key := range stored {
-		delete(postponed, key)
+		delete(missing, key)
 	}
+	return missing
+}
+
+// postponedAttachments returns the keys of the attachments that are neither stored nor used by an urgent project.
+func (e export) postponedAttachments(stored map[string]attachment, urgent []string) map[string]bool {
+	postponed := e.missingAttachments(stored)
 	for _, s := range e.Services {
 		if !slices.Contains(urgent, s.Spec.Project) {
 			continue

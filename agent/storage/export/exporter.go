@@ -101,6 +101,9 @@ func (s *Service) exportAndReport(parent context.Context, v *fsm.State, e export
 
 	report := fsm.ReportExport{Node: s.Member.Views.Self, Repository: v.BackupRepository.ID, Index: v.Applied,
 		At: max(s.Member.Clock.Now(), v.Stamp), Digest: e.digest()}
+	s.step.Store(&exportStep{what: "listing what the repository has"})
+	defer s.step.Store(nil)
+
 	var isInterim bool
 	repository, err := s.Storage.OpenRepository(ctx, *v.BackupRepository)
 	if err == nil {
@@ -126,6 +129,7 @@ func (s *Service) exportAndReport(parent context.Context, v *fsm.State, e export
 	isWhole := report.ID != "" && !isInterim
 	if isWhole && time.Since(*deletedAt) >= refreshInterval && !s.Member.Views.Committed().IsOpeningBackup() {
 		*deletedAt = time.Now()
+		s.step.Store(&exportStep{what: "deleting expired exports"})
 		err := storage.PruneUntilOpened(ctx, s.Member.Views, func(ctx context.Context) error {
 			return deleteExpired(ctx, repository, e.Cluster, time.UnixMilli(report.At))
 		})
@@ -174,6 +178,7 @@ func (s *Service) storeExport(ctx context.Context, repository restic.Repository,
 		return false, incomplete // it has gained nothing
 	}
 
+	s.step.Store(&exportStep{what: "storing the projects, specs and settings"})
 	report.ID, err = s.writeExport(ctx, repository, e, report.Index, snapshot)
 	return isInterim && err == nil, cmp.Or(err, incomplete)
 }
@@ -204,6 +209,9 @@ func (s *Service) writeExport(ctx context.Context, repository restic.Repository,
 func (s *Service) attach(ctx context.Context, repository restic.Repository, e *export, stored map[string]attachment,
 	postponed map[string]bool, snapshot restic.Stream) (failure error) {
 	e.Attachments = map[string]attachment{}
+	missing := e.missingAttachments(stored)
+	maps.DeleteFunc(missing, func(key string, _ bool) bool { return postponed[key] })
+
 	add := func(key, what string, open func() (attachment, func(io.Writer) error, error)) {
 		if postponed[key] {
 			return
@@ -215,10 +223,15 @@ func (s *Service) attach(ctx context.Context, repository restic.Repository, e *e
 		}
 
 		if !found {
+			delete(missing, key)
+			s.step.Store(&exportStep{what: "fetching " + what, left: len(missing)})
+
 			var write func(io.Writer) error
 			var err error
 			if a, write, err = open(); err == nil {
-				a.Snapshot, err = repository.StoreStream(ctx, attachmentFile, e.Cluster, snapshot, write)
+				step := &exportStep{what: "storing " + what, size: a.Size, left: len(missing)}
+				s.step.Store(step)
+				a.Snapshot, err = repository.StoreStream(ctx, attachmentFile, e.Cluster, snapshot, step.counting(write))
 			}
 			if err != nil {
 				failure = cmp.Or(failure, fmt.Errorf("%s is not stored: %w", what, err))

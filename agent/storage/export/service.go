@@ -8,6 +8,7 @@ package export
 
 import (
 	"log/slog"
+	"sync/atomic"
 
 	"golang.org/x/sync/semaphore"
 
@@ -36,7 +37,8 @@ type Config struct {
 type Service struct {
 	Config
 	restoring *semaphore.Weighted
+	step      atomic.Pointer[exportStep] // nil unless this node is storing an export
 }
 
 // New starts nothing.
-func New(c Config) *Service { return &Service{c, semaphore.NewWeighted(1)} }
+func New(c Config) *Service { return &Service{Config: c, restoring: semaphore.NewWeighted(1)} }

@@ -27,8 +27,6 @@ const (
 	defaultLockTimeout = 30 * time.Minute
 	// lockRetryInterval is long, because each attempt is a write to the log.
 	lockRetryInterval = time.Second
-	// lockReportInterval repeats who has the lock, because CI systems end a silent job.
-	lockReportInterval = time.Minute
 	// lockRenewInterval lets several renewals fail, as during an election. It also bounds each of them.
 	lockRenewInterval = fsm.ApplyLockTTL / 6
 )
@@ -117,7 +115,8 @@ func (a *applier) takeLocks(in compose.Input) error {
 
 func (a *applier) waitForLocks(projects []string) error {
 	deadline := time.Now().Add(a.lockTimeout)
-	for reported := (time.Time{}); ; {
+	var progress *await.Progress // nil until the first refusal
+	for {
 		err := a.tryLocks(projects)
 		var refusal *api.Error
 		switch {
@@ -127,7 +126,8 @@ func (a *applier) waitForLocks(projects []string) error {
 			a.locks.projects = nil
 			return nil
 		case errors.Is(err, fsm.ErrLocked):
-		case reported.IsZero(), errors.As(err, &refusal) && !errors.Is(err, api.ErrNoLeader) && !errors.Is(err, api.ErrUnknown):
+		case progress == nil,
+			errors.As(err, &refusal) && !errors.Is(err, api.ErrNoLeader) && !errors.Is(err, api.ErrUnknown):
 			return err
 		default:
 			a.client = a.Reconnect(a.ctx, a.client)
@@ -138,10 +138,11 @@ func (a *applier) waitForLocks(projects []string) error {
 				err)
 		}
 
-		if time.Since(reported) >= lockReportInterval {
+		if progress == nil {
 			fmt.Fprintln(a.Stderr, "waiting:", err)
-			reported = time.Now()
+			progress = await.NewProgress(&cli.Session{Stderr: a.Stderr}) // also with -o json: CI ends a silent job
 		}
+		progress.Repeat(err.Error())
 
 		a.locks.release(a.ctx) // holding some while waiting for others could deadlock
 		if await.Sleep(a.ctx, lockRetryInterval) != nil {

@@ -328,8 +328,8 @@ func (a *previewTarget) waitForPreview(specs []appspec.Spec) error {
 		pending, err := a.checkPreviewServices(specs, status)
 		if pending != "" {
 			lastPending = time.Now()
-		} else if time.Since(lastPending) < min(await.StartSteady, a.waitLimit/2) {
-			pending = fmt.Sprintf("the preview must stay healthy for %s", await.StartSteady)
+		} else if time.Since(lastPending) < min(appspec.ProvenSteady, a.waitLimit/2) {
+			pending = fmt.Sprintf("the preview must stay healthy for %s", appspec.ProvenSteady)
 		}
 		return pending, err
 	})

@@ -217,7 +217,8 @@ func (p *installation) requireCurrentImage(feature string) error {
 
 // retry repeats attempt until it succeeds. problem says what is wrong until then.
 func (p *installation) retry(problem string, limit time.Duration, attempt func() error) error {
-	for deadline := time.Now().Add(limit); ; {
+	progress := await.NewProgress(p.Session)
+	for deadline := time.Now().Add(limit); ; progress.Show(problem) {
 		err := attempt()
 		switch {
 		case err == nil || errors.Is(err, api.ErrForbidden):

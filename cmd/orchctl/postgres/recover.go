@@ -251,7 +251,8 @@ func (r *recovery) restartCallers() error {
 		return c.Restart(api.WithDeployment(ctx, deployment), name, why)
 	}
 
-	for deadline := time.Now().Add(restartWait); ; {
+	progress := await.NewProgress(r.Session)
+	for deadline := time.Now().Add(restartWait); ; progress.Show("the services that use the database are restarting") {
 		callers, err := r.callers()
 		if err != nil {
 			return err

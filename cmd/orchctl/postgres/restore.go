@@ -16,6 +16,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
+	"orch/cmd/orchctl/cli/await"
 	"orch/cmd/orchctl/data/volume"
 	"orch/fsm/appspec"
 )
@@ -154,8 +155,11 @@ func (o *restoreOptions) restoreApp(p *installation) error {
 		return err
 	}
 	restore := inService(dbService, "member", "restore")
-	if err := p.stream(p.ctx, "restore app", restore, o.file, p.progress); err != nil {
-		return err
+	done := await.StepNamed(p.Session, "the primary is restoring the dump")
+	restoreErr := p.stream(p.ctx, "restore app", restore, o.file, p.progress)
+	done()
+	if restoreErr != nil {
+		return restoreErr
 	}
 	return o.report(p)
 }
@@ -257,7 +261,9 @@ func (p *installation) load(source dumpSource, args ...string) error {
 
 	// cat reads the rest, so that the source does not end with an error.
 	command := append([]string{"sh", "-c", `databases "$@" && cat >/dev/null`, "sh"}, args...)
+	reported := await.StepNamed(p.Session, "the primary is loading the dump")
 	err := p.stream(ctx, "load the dump", p.onPrimary(command...), dump, p.progress)
+	reported()
 	select {
 	case sourceErr := <-written:
 		return cmp.Or(sourceErr, err)

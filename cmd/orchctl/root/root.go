@@ -14,6 +14,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
+	"orch/cmd/orchctl/cli/await"
 	"orch/cmd/orchctl/cli/connection"
 )
 
@@ -65,7 +66,8 @@ func (a *app) useConnector() {
 		}
 		return other
 	}
-	a.Requests = &api.Sequence{Reconnect: reconnect}
+	report := func(describe func() string) func() { return await.Report(&a.Session, describe) }
+	a.Requests = &api.Sequence{Reconnect: reconnect, OnWait: report}
 
 	a.Connect = func(ctx context.Context) (*api.Client, error) {
 		c, err := a.connector.Connect(ctx)

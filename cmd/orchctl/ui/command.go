@@ -45,6 +45,8 @@ The printed link logs in one browser, within 15 minutes. Press Enter for another
 				return fmt.Errorf("--port %d: expected 1 to 65535, or 0 for any free port", port)
 			}
 
+			defer a.Requests.Mute()() // the page shows what it waits for
+
 			ctx := cmd.Context()
 			cfg, err := a.Config(ctx)
 			if err != nil {

@@ -164,7 +164,9 @@ func (a invocation) runChaos(cmd *cobra.Command, c *api.Client, opts chaosOption
 
 	var results []chaosResult
 	for _, o := range requests {
+		done := await.StepNamed(a.Session, fmt.Sprintf("the cluster is recovering from the fault %s", o.Fault))
 		result, err := injectFault(cmd.Context(), c, opts, o)
+		done()
 		if cmd.Context().Err() != nil {
 			return errors.New("interrupted: frozen containers resume now, and killed processes restart automatically")
 		}

@@ -15,6 +15,7 @@ import (
 
 	"orch/agent/api/specfile"
 	"orch/agent/runner/engine/docker"
+	"orch/cmd/orchctl/cli/await"
 	"orch/fsm/appspec"
 )
 
@@ -156,7 +157,9 @@ func (d *devCluster) ensureImage(ctx context.Context, name string) error {
 		cmd.Env = append(os.Environ(), "DOCKER_HOST=unix:///var/run/docker.sock")
 	}
 
+	done := await.StepNamed(d.Session, "Docker is building image "+name)
 	output, err := cmd.CombinedOutput()
+	done()
 	if errors.Is(err, exec.ErrNotFound) {
 		return fmt.Errorf("building the acts image requires the docker command: install it, or use --engine process")
 	}

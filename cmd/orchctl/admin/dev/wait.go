@@ -15,6 +15,7 @@ import (
 
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
+	"orch/cmd/orchctl/cli/await"
 	"orch/fsm"
 )
 
@@ -38,6 +39,7 @@ var errProcessExited = errors.New("the process exited")
 // waitForNode retries f until it succeeds, the timeout elapses or the node exits.
 func (d *devCluster) waitForNode(ctx context.Context, n int, timeoutMessage, exitMessage string, f func() error) error {
 	var exitErr error
+	done := await.StepNamed(d.Session, timeoutMessage)
 	err := retryFor(ctx, d.Timeout, func() error {
 		err := f()
 		if err != nil && !d.isRunning(n) {
@@ -46,6 +48,8 @@ func (d *devCluster) waitForNode(ctx context.Context, n int, timeoutMessage, exi
 		}
 		return err
 	})
+	done()
+
 	switch {
 	case exitErr != nil:
 		d.printLogTail(n)

@@ -73,7 +73,7 @@ func (a Commands) leaveAsOnlyMember(ctx context.Context, c *api.Client) error {
 		return err
 	}
 
-	for {
+	for progress := await.NewProgress(a.Session); ; progress.Show("orchd is restarting without its cluster") {
 		status, err := c.Status(ctx) // it fails while orchd restarts
 		if err == nil && status.ClusterID == "" {
 			return a.PrintResult(map[string]any{"leaving": true},

@@ -79,6 +79,8 @@ func (r *runner) apply(ctx context.Context, p plan) (Cluster, error) {
 // step announces a script and runs it.
 func (r *runner) step(ctx context.Context, m *machine, what string, input io.Reader, script string, args ...string) error {
 	r.progress(m, what)
+	defer r.reportStep(m, what)()
+
 	if _, err := m.run(ctx, input, script, args...); err != nil {
 		return fmt.Errorf("%s: %s: %w", m.target, what, err)
 	}
@@ -250,6 +252,8 @@ func (r *runner) waitUntilHealthy(ctx context.Context, m *machine, version strin
 // waitUntil repeats a check of a node's health until it passes.
 func (r *runner) waitUntil(ctx context.Context, m *machine, what string, check func() error) error {
 	deadline := time.Now().Add(r.cfg.Wait)
+	defer r.reportStep(m, "checking that "+what)()
+
 	for attempt := 0; ; attempt++ {
 		err := check()
 		switch {

@@ -33,6 +33,8 @@ func (r *runner) findDependencies(ctx context.Context, m *machine, wireGuard boo
 	}
 
 	r.progress(m, "reading the package lists; this waits for running updates")
+	defer r.reportStep(m, "reading the package lists")()
+
 	args := slices.Concat([]string{m.format, "docker-cli", "restic"}, enginePackages[m.format], m.wanted)
 	out, err := m.run(ctx, nil, packageManagerScript+`list_available "$@"`, args...)
 	if err != nil {
@@ -90,6 +92,8 @@ func (r *runner) downloadDependencies(ctx context.Context) {
 
 		names := strings.Join(m.packages, " ")
 		r.progress(m, "downloading "+names)
+		defer r.reportStep(m, "downloading the packages")()
+
 		_, err := m.run(ctx, nil, packageManagerScript+`download_packages "$@"`, append([]string{m.format}, m.packages...)...)
 		if err != nil && !strings.Contains(err.Error(), "dpkg --configure -a") { // install.sh runs that
 			m.reportPackageError(err, "packages cannot be downloaded, or conflict with installed ones: check the network, and run "+m.installCommand(names))
@@ -103,10 +107,12 @@ func (r *runner) downloadDependencies(ctx context.Context) {
 		arch := m.platform().arch
 		if _, tried := r.restic[arch]; m.uploadRestic && !tried {
 			r.progress(m, "downloading restic "+resticVersion+" to this computer")
+			done := r.reportStep(m, "downloading restic")
 			var err error
 			if r.restic[arch], err = fetchRestic(ctx, r.cfg.Packages, arch); err != nil {
 				m.report("it needs restic 0.14 or newer, and %v", err)
 			}
+			done()
 		}
 	}
 }

@@ -22,6 +22,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/cli"
+	"orch/cmd/orchctl/cli/await"
 	"orch/cmd/orchctl/cli/ssh"
 )
 
@@ -198,6 +200,15 @@ func (r *runner) progress(m *machine, text string) {
 	r.printing.Lock()
 	defer r.printing.Unlock()
 	fmt.Fprintf(r.cfg.Progress, "%-*s  %s\n", width, m.target, text)
+}
+
+// reportStep shows that a step goes on, until done is called. It must not be one in which ssh may prompt.
+func (r *runner) reportStep(m *machine, text string) (done func()) {
+	lines := &cli.LineWriter{Each: func(line []byte) error {
+		r.progress(m, strings.TrimSpace(string(line)))
+		return nil
+	}}
+	return await.StepNamed(&cli.Session{Stderr: lines}, text)
 }
 
 // maxParallel is how many machines are worked on at once.

@@ -192,6 +192,7 @@ func (a invocation) download(ctx context.Context, c *api.Client, order copyOrder
 	from := list.Containers[0]
 	a.explainChoice(order, list)
 
+	defer a.Requests.Mute()()
 	progress := newCopyProgress(a.Stderr, 0)
 	defer progress.stop()
 
@@ -287,6 +288,7 @@ func (a invocation) upload(cmd *cobra.Command, c *api.Client, order copyOrder, l
 func (a invocation) uploadTo(
 	cmd *cobra.Command, c *api.Client, order copyOrder, to api.CopyContainer, size filecopy.Summary,
 ) (api.CopyResult, error) {
+	defer a.Requests.Mute()()
 	progress := newCopyProgress(a.Stderr, size.Bytes)
 	defer progress.stop()
 

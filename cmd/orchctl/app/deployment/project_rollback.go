@@ -336,11 +336,13 @@ func undoAdvice(d api.DeploymentInfo) string {
 
 // waitForServices waits until each service that a rollback with data starts has a healthy container, or has completed.
 func (r projectRollback) waitForServices(p api.ProjectRollbackPlan, d api.DeploymentInfo) error {
-	for _, name := range slices.Concat(p.Running, p.Start) {
-		if slices.Contains(d.Dropped, name) {
-			continue
-		}
-		if _, err := await.Started(r.cmd.Context(), r.Session, r.client, name, r.wait); err != nil {
+	names := slices.DeleteFunc(slices.Concat(p.Running, p.Start), func(name string) bool {
+		return slices.Contains(d.Dropped, name)
+	})
+
+	failures := await.Starts{}.Steady(r.cmd.Context(), r.Session, r.client, names, r.wait)
+	for _, name := range names {
+		if err := failures[name]; err != nil {
 			return fmt.Errorf("service %s has no healthy container: %w", name, err)
 		}
 	}

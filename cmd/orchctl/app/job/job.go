@@ -218,7 +218,7 @@ func (a Commands) jobLogsCommand() *cobra.Command {
 
 // fetchJob returns the job of a query. To follow a requested run, it waits until that is assigned.
 func (a invocation) fetchJob(ctx context.Context, c *api.Client, q api.JobLogQuery) (api.JobInfo, error) {
-	for {
+	for progress := await.NewProgress(a.Session); ; progress.Show("the requested run has not started yet") {
 		attempt, cancel := context.WithTimeout(ctx, a.Timeout)
 		jobs, err := c.Jobs(attempt, q.Service)
 		cancel()

@@ -55,9 +55,7 @@ Services that are stopped, run once or have completed are skipped.`,
 
 		deployment.GroupChanges(cmd, fsm.CommandRestart, cmp.Or(why, "by hand"))
 		began := time.Now()
-		err = selection.UntilFailure(stages, "restarted", func(services []string) error {
-			return a.restartServices(cmd, services, cmp.Or(why, "restart by hand"), wait)
-		})
+		err = a.restartStages(cmd, stages, cmp.Or(why, "restart by hand"), wait)
 		if err != nil {
 			return err
 		}
@@ -111,9 +109,30 @@ func (a invocation) onlyRunning(cmd *cobra.Command, stages [][]string) (running 
 	return running, nil
 }
 
-func (a invocation) restartServices(cmd *cobra.Command, services []string, why string, wait time.Duration) error {
+// restartStages begins each stage as soon as the cluster allows it, so that all wait for rollout.steady together.
+func (a invocation) restartStages(cmd *cobra.Command, stages [][]string, why string, wait time.Duration) error {
 	var rollouts []*await.Rollout
-	err := a.ForEachService(cmd, services, func(ctx context.Context, c *api.Client, name string) error {
+	remaining := len(stages)
+	return selection.UntilFailure(stages, "restarted", func(services []string) error {
+		remaining--
+		started, err := a.requestRestarts(cmd, services, why, wait)
+		if cli.IsOutage(err) { // a wait would be in vain
+			return err
+		}
+
+		rollouts = slices.DeleteFunc(rollouts, func(r *await.Rollout) bool { return !r.Continues() })
+		rollouts = append(rollouts, started...)
+		for _, r := range rollouts {
+			r.HasNextStage = remaining > 0 && err == nil
+		}
+		return errors.Join(err, deployment.WaitForRollouts(a.Invocation, cmd, rollouts, wait))
+	})
+}
+
+// requestRestarts returns the rollouts to wait for, also with an error.
+func (a invocation) requestRestarts(cmd *cobra.Command, services []string, why string,
+	wait time.Duration) (rollouts []*await.Rollout, err error) {
+	err = a.ForEachService(cmd, services, func(ctx context.Context, c *api.Client, name string) error {
 		r, err := c.RestartService(ctx, name, why)
 		if err != nil {
 			return err
@@ -134,9 +153,5 @@ func (a invocation) restartServices(cmd *cobra.Command, services []string, why s
 		rollouts = append(rollouts, &await.Rollout{Service: name, Revision: r.Revision})
 		return nil
 	})
-	if cli.IsOutage(err) { // a wait would be in vain
-		return err
-	}
-
-	return errors.Join(err, deployment.WaitForRollouts(a.Invocation, cmd, rollouts, wait))
+	return rollouts, err
 }

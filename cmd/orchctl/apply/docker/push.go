@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"github.com/docker/go-units"
@@ -99,13 +100,15 @@ func sendLayers(ctx context.Context, session *cli.Session, c *api.Client, d *doc
 	}
 	defer os.RemoveAll(dir)
 
+	progress := &pushProgress{image: o.Name, layers: int64(len(offsets))}
+	defer await.Step(session, progress.describe)()
+
 	archive, err := d.Save(ctx, id)
 	if err != nil {
 		return nil, err
 	}
 	defer archive.Close()
 
-	done := 0
 	return imagestore.Unpack(archive, dir, o.Layers, func(layer, file string, size int64) error {
 		defer os.Remove(file)
 		from, wanted := offsets[layer]
@@ -123,12 +126,8 @@ func sendLayers(ctx context.Context, session *cli.Session, c *api.Client, d *doc
 			return err
 		}
 
-		done++
-		bar := &progressBar{out: session.Stderr, show: cli.IsTerminal(session.Stderr), label: fmt.Sprintf("layer %d of %d", done, len(offsets)), done: from,
-			total: size}
-		defer bar.clear()
-
-		if err := c.SendLayer(ctx, o.Key, layer, from, size, io.TeeReader(f, bar)); err != nil {
+		progress.begin(from, size)
+		if err := c.SendLayer(ctx, o.Key, layer, from, size, io.TeeReader(f, progress)); err != nil {
 			return err
 		}
 
@@ -137,29 +136,31 @@ func sendLayers(ctx context.Context, session *cli.Session, c *api.Client, d *doc
 	})
 }
 
-// redrawInterval is the shortest time between two updates of a progress bar.
-const redrawInterval = 250 * time.Millisecond
+// pushProgress counts the bytes of the layer that is being sent.
+type pushProgress struct {
+	image  string
+	layers int64
 
-// progressBar shows the progress of a transfer on one terminal line.
-type progressBar struct {
-	out         io.Writer
-	show        bool
-	label       string
-	done, total int64
-	lastDrawn   time.Time
+	layer, sent, size atomic.Int64
 }
 
-func (p *progressBar) Write(b []byte) (int, error) {
-	p.done += int64(len(b))
-	if now := time.Now(); p.show && now.Sub(p.lastDrawn) > redrawInterval {
-		p.lastDrawn = now
-		fmt.Fprintf(p.out, "\r%s: %s of %s   ", p.label, units.HumanSize(float64(p.done)), units.HumanSize(float64(p.total)))
-	}
+func (p *pushProgress) begin(offset, size int64) {
+	p.sent.Store(offset)
+	p.size.Store(size)
+	p.layer.Add(1)
+}
+
+func (p *pushProgress) Write(b []byte) (int, error) {
+	p.sent.Add(int64(len(b)))
 	return len(b), nil
 }
 
-func (p *progressBar) clear() {
-	if p.show && !p.lastDrawn.IsZero() {
-		fmt.Fprint(p.out, "\r\033[K")
+func (p *pushProgress) describe() string {
+	layer := p.layer.Load()
+	if layer == 0 {
+		return "Docker is exporting image " + p.image
 	}
+
+	return fmt.Sprintf("pushing image %s, layer %d of %d: %s of %s", p.image, layer, p.layers,
+		units.BytesSize(float64(p.sent.Load())), units.BytesSize(float64(p.size.Load())))
 }

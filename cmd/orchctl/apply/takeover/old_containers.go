@@ -94,7 +94,9 @@ func (m *Move) Stop(ctx context.Context) error {
 		for _, s := range stage {
 			args = append(args, s.id)
 		}
+		done := await.StepNamed(m.config.Session, "Docker is stopping "+cli.Plural(len(stage), "container"))
 		_, err = runDocker(uninterrupted, args...)
+		done()
 	}
 	if err = cmp.Or(err, m.Recheck(ctx)); err != nil {
 		return err
@@ -113,6 +115,8 @@ func (m *Move) Stop(ctx context.Context) error {
 
 // Restart undoes Stop, even if ctx has ended. No service may have been applied.
 func (m *Move) Restart(ctx context.Context) (err error) {
+	defer await.StepNamed(m.config.Session, "Docker is starting the old containers again")()
+
 	ctx = context.WithoutCancel(ctx)
 	for _, args := range m.plan.policyCommands() {
 		_, updateErr := runDocker(ctx, args...)

@@ -14,6 +14,7 @@ import (
 	"orch/agent/api"
 	"orch/cmd/orchctl/cli"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -111,7 +112,7 @@ func TestStartDoesNotTrustAContainerThatHasJustBegunToRun(t *testing.T) {
 			if pending, err := watch.check(watchedService{name: "web", rows: rows}); err != nil || (pending == "") != (i == 3) {
 				t.Errorf("check %d: pending = %q, %v; want success only once a generation has lasted", i, pending, err)
 			}
-			time.Sleep(StartSteady)
+			time.Sleep(appspec.ProvenSteady)
 		}
 	})
 }
@@ -139,8 +140,8 @@ func TestPollShowsProgress(t *testing.T) {
 			}
 			return "starting in " + (time.Minute - elapsed).Abs().Round(time.Minute).String(), nil
 		})
-		want := "waiting: pulling\nwaiting: starting in 1m0s\nwaiting (1m40s): starting in 1m0s\n"
-		if !errors.Is(err, ErrTimedOut) || out.String() != want {
+		want := "waiting: pulling\nwaiting (6s): pulling\nwaiting: starting in 1m0s\nwaiting (14s): starting in 1m0s\n"
+		if !errors.Is(err, ErrTimedOut) || !strings.HasPrefix(out.String(), want) {
 			t.Errorf("error = %v, output = %q; want a timeout and %q", err, &out, want)
 		}
 		out.Reset()

@@ -15,12 +15,20 @@ import (
 	"orch/fsm/appspec"
 )
 
-// PollInterval is short, because a script often has a service stopped while it waits.
-// It grows to maxPollInterval during a long wait.
+// PollInterval is the time between two requests of a simple loop.
+const PollInterval = 100 * time.Millisecond
+
+// The limits of pollDelay.
 const (
-	PollInterval    = 100 * time.Millisecond
-	maxPollInterval = 500 * time.Millisecond
+	minPollDelay = 15 * time.Millisecond
+	maxPollDelay = 500 * time.Millisecond
 )
+
+// pollDelay returns the pause after a poll. A command notices the end of its wait about a hundredth late, unless its
+// polls would then take the CPU from the containers that it waits for.
+func pollDelay(elapsed, lastPoll time.Duration) time.Duration {
+	return min(max(minPollDelay, elapsed/100, 3*lastPoll), maxPollDelay)
+}
 
 // ErrTimedOut is wrapped in the error of a poll that has reached its limit.
 var ErrTimedOut = errors.New("timed out")
@@ -47,8 +55,11 @@ func Poll[T any](parent context.Context, session *cli.Session, c *api.Client, li
 // PollUntil is Poll for a command that has already used a part of its limit.
 func PollUntil[T any](parent context.Context, session *cli.Session, c *api.Client, deadline time.Time, limit time.Duration,
 	fetch func(*api.Client, context.Context) (T, error), check func(T) (pending string, err error)) error {
-	progress := NewProgress(session)
+	progress := newProgressWithStatus(session)
+	defer progress.erase()
+
 	return pollQuietly(parent, session, c, deadline, limit, fetch, func(value T) (string, error) {
+		progress.erase() // check may print
 		pending, err := check(value)
 		if err == nil && pending != "" {
 			progress.Show(pending)
@@ -65,9 +76,11 @@ func pollQuietly[T any](parent context.Context, session *cli.Session, c *api.Cli
 	defer func() { c.Close() }()
 
 	pending, responding := "the node has not responded", true
+	var outage *Progress
 	wasUndone := false // in the last poll, with a leader
 	start := time.Now()
 	for {
+		attemptStart := time.Now()
 		attempt, cancelAttempt := context.WithTimeout(ctx, session.Timeout)
 		value, err := fetch(c, attempt)
 		cancelAttempt()
@@ -89,13 +102,15 @@ func pollQuietly[T any](parent context.Context, session *cli.Session, c *api.Cli
 			pending = err.Error()
 			if responding {
 				fmt.Fprintln(session.Stderr, "still waiting:", pending)
+				outage = NewProgress(session)
 			}
+			outage.repeat(progressLine{subject: "still waiting", text: pending}, 0)
 			c = session.Reconnect(ctx, c)
 		}
 
 		responding = err == nil
 		select {
-		case <-time.After(min(PollInterval+time.Since(start)/20, maxPollInterval)):
+		case <-time.After(pollDelay(time.Since(start), time.Since(attemptStart))):
 		case <-ctx.Done():
 			if parent.Err() != nil {
 				return fmt.Errorf("the wait was interrupted; the operation continues in the cluster (%s)", pending)

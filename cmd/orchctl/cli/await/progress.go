@@ -16,10 +16,11 @@ import (
 )
 
 // A log gets a line when a state is new, but no sooner than progressInterval after the start or after the last line
-// on that subject. After progressRepeat without a line it gets one anyway, because CI systems end a silent job.
+// on that subject. A state that lasts is repeated after a quarter of the time so far, within the other two limits.
 const (
-	progressInterval = 2 * time.Second
-	progressRepeat   = 90 * time.Second
+	progressInterval  = 2 * time.Second
+	minProgressRepeat = 4 * time.Second
+	maxProgressRepeat = time.Minute
 )
 
 // progressLine is what one subject, such as a service, is waiting for.
@@ -56,6 +57,10 @@ type Progress struct {
 	size  func() (width, height int) // of the terminal; nil for a log
 	drawn int                        // lines that are on the terminal
 	frame string                     // their text
+
+	// width is that of a terminal that gets the lines of a log, but their repetitions in a status line.
+	width     func() int
+	hasStatus bool // that line is on the terminal
 }
 
 // NewProgress returns a progress report that writes lines to stderr.
@@ -73,17 +78,34 @@ func NewProgress(session *cli.Session) *Progress {
 func newProgressInPlace(session *cli.Session) (*Progress, *cli.Session) {
 	p, shared := NewProgress(session), *session
 	// What goes into a pipe may reach the terminal at any moment, and would be overwritten.
-	if cli.IsTerminal(session.Stdout) && cli.IsTerminal(session.Stderr) && os.Getenv("TERM") != "dumb" {
-		p.size = func() (int, int) {
-			width, height, err := term.GetSize(int(session.Stderr.(*os.File).Fd()))
-			if err != nil || width == 0 || height == 0 {
-				return 80, 24
-			}
-			return width, height
-		}
+	if cli.IsTerminal(session.Stdout) && canRedraw(session.Stderr) {
+		p.size = func() (int, int) { return terminalSize(session.Stderr) }
 	}
 	shared.Stdout, shared.Stderr = erasingWriter{p, session.Stdout}, erasingWriter{p, session.Stderr}
 	return p, &shared
+}
+
+// newProgressWithStatus is NewProgress with a status line on a terminal, which erase removes. The cursor stays at the
+// start of that line, so other output overwrites it and is never lost.
+func newProgressWithStatus(session *cli.Session) *Progress {
+	p := NewProgress(session)
+	if canRedraw(session.Stderr) {
+		p.width = func() int {
+			width, _ := terminalSize(session.Stderr)
+			return width
+		}
+	}
+	return p
+}
+
+func canRedraw(w io.Writer) bool { return cli.IsTerminal(w) && os.Getenv("TERM") != "dumb" }
+
+func terminalSize(terminal io.Writer) (width, height int) {
+	width, height, err := term.GetSize(int(terminal.(*os.File).Fd()))
+	if err != nil || width == 0 || height == 0 {
+		return 80, 24
+	}
+	return width, height
 }
 
 // erasingWriter takes the progress off the terminal before it writes. The next update draws it again below.
@@ -97,9 +119,14 @@ func (w erasingWriter) Write(p []byte) (int, error) {
 	return w.out.Write(p)
 }
 
-// Show prints what is pending, if that is new.
+// Show prints what is pending, if that is new or due to be repeated.
 func (p *Progress) Show(pending string) {
 	p.update([]progressLine{{"waiting", pending, progressState{obstacle: withoutMeasures(pending)}}})
+}
+
+// Repeat is Show for a caller that has printed the first line itself.
+func (p *Progress) Repeat(pending string) {
+	p.repeat(progressLine{subject: "waiting", text: pending}, 0)
 }
 
 func (p *Progress) update(lines []progressLine) {
@@ -109,6 +136,7 @@ func (p *Progress) update(lines []progressLine) {
 		return
 	}
 
+	p.erase()
 	elapsed := time.Since(p.start)
 	for _, l := range lines {
 		// A crash loop returns to the states that it has had, so each is printed only the first time.
@@ -122,10 +150,33 @@ func (p *Progress) update(lines []progressLine) {
 		}
 	}
 
-	if time.Since(p.quietAt) >= progressRepeat && len(lines) > 0 {
-		fmt.Fprintf(p.out, "%s (%s): %s\n", lines[0].subject, formatElapsed(elapsed), cli.OneLine(lines[0].text))
+	if len(lines) > 0 {
+		p.repeat(lines[0], len(lines)-1)
+	}
+}
+
+// repeat shows that a wait goes on, with the current figures of its line.
+func (p *Progress) repeat(l progressLine, others int) {
+	elapsed := time.Since(p.start)
+	text := fmt.Sprintf("%s (%s): %s", l.subject, formatElapsed(elapsed), withOthers(cli.OneLine(l.text), others))
+	if p.width != nil && elapsed >= progressInterval {
+		fmt.Fprint(p.out, "\x1b[?7l"+cutTo(text, p.width())+"\x1b[?7h\r")
+		p.hasStatus = true
+		return
+	}
+
+	interval := min(max(minProgressRepeat, p.quietAt.Sub(p.start)/4), maxProgressRepeat)
+	if time.Since(p.quietAt) >= interval {
+		fmt.Fprintln(p.out, text)
 		p.quietAt = time.Now()
 	}
+}
+
+func cutTo(text string, width int) string {
+	if runes := []rune(text); len(runes) > width {
+		return string(runes[:width-1]) + "…"
+	}
+	return text
 }
 
 // printStartFailures prints each reason why a container does not start once in full. Its hint comes last, where
@@ -152,11 +203,8 @@ func (p *Progress) draw(lines []progressLine) {
 	lines = lines[:min(len(lines), height-1)]
 	frame := ""
 	for _, l := range lines {
-		text := []rune(fmt.Sprintf("%s (%s): %s", l.subject, formatElapsed(time.Since(p.start)), cli.OneLine(l.text)))
-		if len(text) > width {
-			text = append(text[:width-1], '…')
-		}
-		frame += string(text) + "\n"
+		text := fmt.Sprintf("%s (%s): %s", l.subject, formatElapsed(time.Since(p.start)), cli.OneLine(l.text))
+		frame += cutTo(text, width) + "\n"
 	}
 	if frame != p.frame {
 		p.erase()
@@ -166,6 +214,10 @@ func (p *Progress) draw(lines []progressLine) {
 }
 
 func (p *Progress) erase() {
+	if p.hasStatus {
+		fmt.Fprint(p.out, "\x1b[K")
+		p.hasStatus = false
+	}
 	if p.drawn > 0 {
 		fmt.Fprintf(p.out, "\r\x1b[%dA\x1b[J", p.drawn)
 	}

@@ -35,8 +35,14 @@ type Rollout struct {
 	Temporary bool
 	// Atomic is set if an error is followed by a rollback.
 	Atomic bool
+	// HasNextStage is set during a restart while more services have yet to follow. The wait then ends as soon as the
+	// cluster allows that, and a later one takes up the rollouts that have not ended.
+	HasNextStage bool
 
 	history  []api.RevisionInfo // newest first; nil if the service is gone
+	readAt   time.Time          // when the history was read
+	readWith rolloutSummary     // what the overview said then
+	handedOn bool               // it was left to a later wait
 	rolling  bool               // it was seen in progress
 	finished bool
 	inDoubt  bool // it fails most of its requests, but they are too few for a verdict
@@ -53,6 +59,9 @@ type Rollout struct {
 // Finished reports whether Revisions has said that the rollout finished.
 func (w *Rollout) Finished() bool { return w.finished }
 
+// Continues reports whether the last wait has left the rollout to a later one; see HasNextStage.
+func (w *Rollout) Continues() bool { return w.handedOn }
+
 // InDoubt reports whether Requests has warned that the version fails.
 func (w *Rollout) InDoubt() bool { return w.inDoubt }
 
@@ -62,7 +71,16 @@ func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches
 	if err := RolledOut(ctx, session, c, watches, limit); err != nil {
 		return err
 	}
-	return Requests(ctx, session, c, watches, deadline)
+	return Requests(ctx, session, c, withoutContinuing(watches), deadline)
+}
+
+func withoutContinuing(watches []*Rollout) []*Rollout {
+	return slices.DeleteFunc(slices.Clone(watches), (*Rollout).Continues)
+}
+
+// allowsNextStage reports whether a wait may end although the rollout has not.
+func (w *Rollout) allowsNextStage() bool {
+	return w.HasNextStage && w.history[0].Revision == w.Revision && w.history[0].AllowsDependents
 }
 
 // RolledOut waits until every revision is rolled out. It fails as soon as one has failed, is stuck or is replaced.
@@ -72,7 +90,12 @@ func RolledOut(ctx context.Context, session *cli.Session, c *api.Client, watches
 		return nil
 	}
 
-	defer warnOfKills(ctx, session, c, watches)
+	for _, w := range watches {
+		w.handedOn = false
+	}
+	defer func(session *cli.Session, all []*Rollout) {
+		warnOfKills(ctx, session, c, withoutContinuing(all))
+	}(session, watches)
 
 	fetch := func(c *api.Client, ctx context.Context) (api.Overview, error) {
 		o, err := c.Overview(ctx)
@@ -81,9 +104,7 @@ func RolledOut(ctx context.Context, session *cli.Session, c *api.Client, watches
 			if err != nil {
 				break
 			}
-			if w.history, err = c.History(ctx, w.Service); errors.Is(err, fsm.ErrNoSuchService) {
-				err = nil
-			}
+			err = w.readHistory(ctx, c, watchService(o, w.Service))
 		}
 
 		return o, err
@@ -115,11 +136,14 @@ func RolledOut(ctx context.Context, session *cli.Session, c *api.Client, watches
 
 		progress.update(pending)
 		watches = unfinished
-		if len(pending) == 0 {
-			return "", nil
+		if slices.ContainsFunc(unfinished, func(w *Rollout) bool { return !w.allowsNextStage() }) {
+			return pending[0].text, nil
 		}
 
-		return pending[0].text, nil
+		for _, w := range unfinished {
+			w.handedOn = true
+		}
+		return "", nil
 	})
 	if errors.Is(err, ErrTimedOut) && watches[0].allStable && pending[0].state.trouble == api.StateCrashing {
 		return fmt.Errorf("service %s is still crashing after --wait %s (%s); see 'orchctl logs %[1]s --previous'",

@@ -23,7 +23,11 @@ type watchedService struct {
 
 func watchService(o api.Overview, name string) watchedService {
 	s := watchedService{name: name, cluster: o}
-	s.rows = slices.DeleteFunc(slices.Clone(o.Containers), func(row api.Row) bool { return row.Service != name })
+	for i := range o.Containers {
+		if o.Containers[i].Service == name {
+			s.rows = append(s.rows, o.Containers[i])
+		}
+	}
 	if i := slices.IndexFunc(o.Status.Services, func(v api.ServiceStatus) bool { return v.Name == name }); i >= 0 {
 		s.status = o.Status.Services[i]
 	}
@@ -74,10 +78,14 @@ func (s watchedService) rolloutProgress(r api.RevisionInfo) (string, progressSta
 		return text, state
 	}
 
-	left := (time.Duration(row.SteadyInMS)*time.Millisecond + time.Second - 1).Truncate(time.Second)
 	text = fmt.Sprintf("%s/%d on %s must stay healthy for another %s (rollout.steady)",
-		row.Service, row.Number, row.Node, appspec.FormatDuration(left))
+		row.Service, row.Number, row.Node, formatTimeLeft(time.Duration(row.SteadyInMS)*time.Millisecond))
 	return text, progressState{step: api.StateHealthy, container: row.Number}
+}
+
+// formatTimeLeft rounds up to whole seconds.
+func formatTimeLeft(left time.Duration) string {
+	return appspec.FormatDuration((left + time.Second - 1).Truncate(time.Second))
 }
 
 // rollbackOutlook says when the cluster will give up on the update, or returns "". That can take many minutes.

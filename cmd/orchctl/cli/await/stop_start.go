@@ -16,22 +16,105 @@ import (
 
 // Stopped waits until all containers of a service have stopped.
 func Stopped(ctx context.Context, session *cli.Session, c *api.Client, name string, limit time.Duration) error {
-	return Poll(ctx, session, c, limit, (*api.Client).Overview, func(o api.Overview) (string, error) {
-		s := watchService(o, name)
-		if i := slices.IndexFunc(s.rows, func(row api.Row) bool { return row.Port != 0 }); i >= 0 { // finished ones have no port
+	return AllStopped(ctx, session, c, []string{name}, limit)[name]
+}
+
+// AllStopped is Stopped for several services together. It returns the errors by service.
+func AllStopped(ctx context.Context, session *cli.Session, c *api.Client, names []string,
+	limit time.Duration) map[string]error {
+	return pollServices(ctx, session, c, names, limit, func(s watchedService) (string, error) {
+		hasPort := func(row api.Row) bool { return row.Port != 0 } // a finished container has none
+		if i := slices.IndexFunc(s.rows, hasPort); i >= 0 {
 			return describeRow(s.rows[i]), s.checkIntent(wantStopped)
 		}
 		return "", s.checkIntent(wantStopped)
 	})
 }
 
+// pollServices waits for several services with one request in each poll. The error of one service does not end the
+// wait for the others.
+func pollServices(ctx context.Context, session *cli.Session, c *api.Client, names []string, limit time.Duration,
+	check func(watchedService) (pending string, err error)) map[string]error {
+	failures := map[string]error{}
+	waiting := slices.Clone(names)
+	deadline, fetch := time.Now().Add(limit), (*api.Client).Overview
+
+	for len(waiting) > 0 {
+		var failed string
+		err := PollUntil(ctx, session, c, deadline, limit, fetch, func(o api.Overview) (string, error) {
+			var first string
+			failed = ""
+			for i := 0; i < len(waiting); {
+				pending, err := check(watchService(o, waiting[i]))
+				if err != nil {
+					failed = waiting[i]
+					return "", err
+				}
+				if pending == "" {
+					waiting = slices.Delete(waiting, i, i+1)
+					continue
+				}
+				first = cmp.Or(first, pending)
+				i++
+			}
+			return withOthers(first, len(waiting)-1), nil
+		})
+
+		isShared := failed == "" || errors.Is(err, ErrTimedOut) || ctx.Err() != nil
+		waiting = slices.DeleteFunc(waiting, func(name string) bool {
+			if isShared || name == failed {
+				failures[name] = err
+			}
+			return isShared || name == failed
+		})
+	}
+	return failures
+}
+
+// withOthers adds to what one service waits for how many others are waiting.
+func withOthers(pending string, others int) string {
+	if others <= 0 {
+		return pending
+	}
+	return fmt.Sprintf("%s (and %s)", pending, cli.Plural(others, "more service"))
+}
+
 // Started waits until a container of a service has stayed healthy, or until all have completed.
 func Started(ctx context.Context, session *cli.Session, c *api.Client, name string, limit time.Duration) (completed bool, err error) {
-	watch := newStartWatch()
-	err = Poll(ctx, session, c, limit, (*api.Client).Overview, func(o api.Overview) (string, error) {
-		return watch.check(watchService(o, name))
+	starts := Starts{}
+	err = starts.Steady(ctx, session, c, []string{name}, limit)[name]
+	return starts.Completed(name), err
+}
+
+// Starts follows the services that a command has started. Their time of health counts from the first wait on.
+type Starts map[string]*startWatch
+
+// Healthy waits until each service has a healthy container, or has completed. It returns the errors by service.
+func (s Starts) Healthy(ctx context.Context, session *cli.Session, c *api.Client, names []string,
+	limit time.Duration) map[string]error {
+	return pollServices(ctx, session, c, names, limit, func(service watchedService) (string, error) {
+		return s.watch(service.name).checkFor(service, 0)
 	})
-	return watch.completed, err
+}
+
+// Steady is Healthy, but the container must stay so for rollout.steady. That takes at most half of the limit,
+// which would otherwise end every wait for a service with a long rollout.steady.
+func (s Starts) Steady(ctx context.Context, session *cli.Session, c *api.Client, names []string,
+	limit time.Duration) map[string]error {
+	return pollServices(ctx, session, c, names, limit, func(service watchedService) (string, error) {
+		steady := time.Duration(service.cluster.Services[service.name].Steady)
+		return s.watch(service.name).checkFor(service, cmp.Or(min(steady, limit/2), appspec.ProvenSteady))
+	})
+}
+
+// Completed reports whether a wait has ended because all containers of a service have completed.
+func (s Starts) Completed(name string) bool { return s.watch(name).completed }
+
+func (s Starts) watch(name string) *startWatch {
+	if s[name] == nil {
+		s[name] = newStartWatch()
+	}
+	return s[name]
 }
 
 // Resumed is Started for a service that was paused for a volume, which is now on node.
@@ -57,10 +140,6 @@ func Resumed(ctx context.Context, session *cli.Session, c *api.Client, name, nod
 // backoff, that leaves a service most of a minute for a database that starts with it.
 const maxStartRestarts = 6
 
-// StartSteady is how long a container must stay healthy before start succeeds. One without a health
-// check is healthy as soon as it runs, even if it is about to exit.
-const StartSteady = 2 * time.Second
-
 // startWatch follows a service that was started.
 type startWatch struct {
 	generations  map[int]uint64 // the first one that was seen of each container
@@ -78,22 +157,30 @@ func newStartWatch() *startWatch {
 	return &startWatch{generations: map[int]uint64{}, healthySince: map[rowGeneration]time.Time{}}
 }
 
-// check returns what is pending until one container is healthy or all have completed, or why that
-// is not to be expected.
+// check is checkFor with the default time.
 func (w *startWatch) check(s watchedService) (pending string, err error) {
+	return w.checkFor(s, appspec.ProvenSteady)
+}
+
+// checkFor returns what is pending until one container has been healthy for steady or all have completed, or why that
+// is not to be expected.
+func (w *startWatch) checkFor(s watchedService, steady time.Duration) (pending string, err error) {
 	if err := s.checkIntent(wantRunning); err != nil {
 		return "", err
 	}
 
 	scheduled, crashing := 0, 0
 	for _, row := range s.rows {
+		key := rowGeneration{row.Number, row.Generation}
 		if row.Status && row.Phase == fsm.Running {
-			key := rowGeneration{row.Number, row.Generation}
 			w.healthySince[key] = cmp.Or(w.healthySince[key], time.Now())
-			if time.Since(w.healthySince[key]) >= StartSteady {
+			left := steady - time.Since(w.healthySince[key])
+			if left <= 0 {
 				return "", nil
 			}
-			pending = fmt.Sprintf("%s/%d must stay healthy for %s", s.name, row.Number, StartSteady)
+			pending = fmt.Sprintf("%s/%d must stay healthy for another %s", s.name, row.Number, formatTimeLeft(left))
+		} else {
+			delete(w.healthySince, key)
 		}
 
 		if row.Port == 0 {

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -144,7 +145,7 @@ func (a invocation) awaitExport(
 
 		*result = *status
 		if status.Pending {
-			return "the leader is storing the export", nil
+			return "the leader is " + cmp.Or(status.Progress, "storing the export"), nil
 		}
 		if status.Error != "" {
 			return "", errors.New(status.Error)

@@ -82,16 +82,27 @@ func (a Commands) backupRestoreCommand() *cobra.Command {
 // restorePlanWait replaces the default of --timeout, which limits only the plan.
 const restorePlanWait = 15 * time.Minute
 
+// restoreWithProgress prints each step of a restore, and repeats a step that lasts.
+func (a Commands) restoreWithProgress(
+	ctx context.Context, c *api.Client, request api.ClusterRestoreRequest,
+) (api.ClusterRestoreReport, error) {
+	done := await.StepNamed(a.Session, "the node is reading the export from the repository")
+	defer func() { done() }()
+
+	return c.RestoreCluster(ctx, request, func(text string) {
+		done()
+		if a.Output != "json" || cli.IsTerminal(a.Stderr) { // a script may parse both streams together
+			fmt.Fprintln(a.Stderr, cli.OneLine(text))
+		}
+		done = await.StepNamed(a.Session, text)
+	})
+}
+
 func (a Commands) restoreCluster(
 	ctx context.Context, cmd *cobra.Command, c *api.Client, request api.ClusterRestoreRequest, o restoreOptions,
 ) error {
-	progress := func(text string) { fmt.Fprintln(a.Stderr, cli.OneLine(text)) }
-	if a.Output == "json" && !cli.IsTerminal(a.Stderr) { // a script may parse both streams together
-		progress = func(string) {}
-	}
-
 	request.Dry = true
-	report, err := c.RestoreCluster(ctx, request, progress)
+	report, err := a.restoreWithProgress(ctx, c, request)
 	if err != nil {
 		return err
 	}
@@ -112,7 +123,7 @@ func (a Commands) restoreCluster(
 		request.Dry = false
 		request.Cluster = report.Cluster
 		request.At = report.At
-		report, err = c.RestoreCluster(cmd.Context(), request, progress)
+		report, err = a.restoreWithProgress(cmd.Context(), c, request)
 		if cmd.Context().Err() != nil {
 			err = errors.New("interrupted")
 		}

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"time"
 
+	"github.com/docker/go-units"
 	"github.com/spf13/cobra"
 
 	"orch/agent/api"
@@ -50,11 +52,13 @@ attributes. Stop its services first. The export fails if one starts meanwhile. -
 			}
 
 			out := &countingWriter{w: a.Stdout}
+			defer out.report(a.Session, "exporting volume "+name)()
+
 			err = c.ExportVolume(cmd.Context(), name, node, live, out)
 			if err == nil {
 				err = disk.SyncOutput(a.Stdout)
 			}
-			if err != nil && out.written > 0 {
+			if err != nil && out.written.Load() > 0 {
 				return fmt.Errorf("the archive is incomplete, do not use it: %w", err)
 			}
 			return err
@@ -64,12 +68,19 @@ attributes. Stop its services first. The export fails if one starts meanwhile. -
 
 type countingWriter struct {
 	w       io.Writer
-	written int64
+	written atomic.Int64
+}
+
+// report shows how much has been written, until done is called.
+func (c *countingWriter) report(session *cli.Session, what string) (done func()) {
+	return await.Step(session, func() string {
+		return fmt.Sprintf("%s, %s so far", what, units.BytesSize(float64(c.written.Load())))
+	})
 }
 
 func (c *countingWriter) Write(p []byte) (int, error) {
 	n, err := c.w.Write(p)
-	c.written += int64(n)
+	c.written.Add(int64(n))
 	return n, err
 }
 

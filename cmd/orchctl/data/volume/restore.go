@@ -344,11 +344,13 @@ func (a invocation) writeDump(ctx context.Context, c *api.Client, name, from str
 
 	source := a.announceSource(ctx, c, "Writing the dump in", from, plan)
 	out := &countingWriter{w: a.Stdout}
+	defer out.report(a.Session, "reading the dump")()
+
 	err = c.DownloadDump(ctx, name, cmp.Or(source.Backup, api.FromStandby), out)
 	if err == nil {
 		err = disk.SyncOutput(a.Stdout)
 	}
-	if err != nil && out.written > 0 {
+	if err != nil && out.written.Load() > 0 {
 		return fmt.Errorf("the dump is incomplete, do not use it: %w", err)
 	}
 
