@@ -54,3 +54,20 @@ func TestLogSearchCarriesTheCallersScope(t *testing.T) {
 		t.Errorf("search of another project: %v, want it forbidden", err)
 	}
 }
+
+func TestLogsAreCompactOnlyOnRequest(t *testing.T) {
+	node := func(*http.Request) api.Identity { return api.Identity{Node: "n2"} }
+	s := newTestServer(startTwoProjects(t), WithIdentify(node))
+	s.backend.LogSearch = scopeEcho{}
+
+	for query, want := range map[string]string{
+		"":           `{"line":"a"}` + "\n" + `{"line":"b"}` + "\n",
+		"&compact=1": `=0 {"line":"a"}` + "\n+0 0 b\n",
+	} {
+		w := httptest.NewRecorder()
+		s.searchNodeLogs(w, httptest.NewRequest(http.MethodGet, "/v1/node/logs?source=db&scope=a&scope=b"+query, nil))
+		if got := w.Body.String(); got != want {
+			t.Errorf("response to %q = %q, want %q", query, got, want)
+		}
+	}
+}

@@ -210,6 +210,7 @@ type Output struct {
 	// SkipUnfinished leaves out a line that a running container has yet to end, for a caller that follows next.
 	SkipUnfinished bool
 	// Lost, if set, is called between two lines if the engine has deleted those in between before they were read.
+	// With Follow, the caller must then resume after an error.
 	Lost func(after, before time.Time)
 	// Resumes is set if the caller has read a line from just before Since. If that is gone, so are later ones.
 	Resumes bool

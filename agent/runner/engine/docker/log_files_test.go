@@ -208,3 +208,29 @@ func TestLogTimeHasDockersLayout(t *testing.T) {
 		}
 	}
 }
+
+func TestFollowingThroughTheAPIEndsOnlyWhereAFileMayBeSkipped(t *testing.T) {
+	const hour = time.Hour
+	for name, c := range map[string]struct {
+		readerWait, first, second time.Duration // the lines' times are relative to the request
+		want                      error
+	}{
+		"a fast reader":            {0, 1, hour, nil},
+		"no pause":                 {maxLogReaderWait, 1, 2, nil},
+		"lines of the open files":  {maxLogReaderWait, -2 * hour, -hour, nil},
+		"a slow reader, and pause": {maxLogReaderWait, 1, hour, errLogReaderBehind},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			requested := time.Now()
+			emit := endingWhenBehind(func(logLine) error {
+				time.Sleep(c.readerWait)
+				return nil
+			})
+
+			mustAll(t, emit(logLine{at: requested.Add(c.first).UnixNano()}))
+			if err := emit(logLine{at: requested.Add(c.second).UnixNano()}); err != c.want {
+				t.Errorf("%s: error = %v, want %v", name, err, c.want)
+			}
+		})
+	}
+}

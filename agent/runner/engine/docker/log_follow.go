@@ -2,6 +2,7 @@ package docker
 
 import (
 	"context"
+	"errors"
 	"math"
 	"os"
 	"slices"
@@ -142,4 +143,36 @@ func (w *logWatcher) takeOldest() *logFile {
 	oldest := w.unread[0]
 	w.unread = w.unread[1:]
 	return oldest
+}
+
+const (
+	// minLogFileTime is less than Docker needs to fill a file.
+	minLogFileTime = 20 * time.Millisecond
+	// maxLogReaderWait is how long a reader may hold up Docker's stream, in waits of at least minLogFileTime.
+	maxLogReaderWait = time.Second
+)
+
+var errLogReaderBehind = errors.New("the reader has fallen behind, and Docker may have skipped a file")
+
+// endingWhenBehind wraps the emit of a stream that Docker's API follows. Once the reader has held that up, a pause
+// between two new lines may be a skipped file. The caller then resumes, which finds the file or shows that it is gone.
+func endingWhenBehind(emit func(logLine) error) func(logLine) error {
+	requested := time.Now().UnixNano() // Docker opens the files of older lines at once
+	var previous int64
+	var waited time.Duration
+
+	return func(l logLine) error {
+		followsPause := time.Duration(l.at-previous) >= minLogFileTime
+		if waited >= maxLogReaderWait && followsPause && l.at > requested {
+			return errLogReaderBehind
+		}
+		previous = l.at
+
+		began := time.Now()
+		err := emit(l)
+		if wait := time.Since(began); wait >= minLogFileTime {
+			waited += wait
+		}
+		return err
+	}
 }

@@ -218,6 +218,9 @@ func (d *Engine) requestLog(ctx context.Context, id string, want logRange, strea
 	if !stdout.notBefore.IsZero() {
 		opts.Since = stdout.notBefore.UTC().Format(time.RFC3339Nano)
 	}
+	if want.follow && stdout.gaps.report != nil {
+		stdout.emit = endingWhenBehind(stdout.emit)
+	}
 
 	r, err := d.api().ContainerLogs(ctx, id, opts)
 	if errdefs.IsConflict(err) { // it is being removed
