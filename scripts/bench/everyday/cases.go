@@ -11,7 +11,6 @@ type benchCase struct {
 	size  int    // the usual one
 	large int    // if it is not ten times that
 	unit  string // of the size
-	takes string // at both sizes, on two cores
 	shape func(*trial) error
 	steps []step
 
@@ -68,50 +67,43 @@ var (
 	requests = []step{
 		read("api-ps", getFromAPI("/v1/ps"), nil),
 		read("api-status", getFromAPI("/v1/status"), nil),
+		read("api-overview", getFromAPI("/v1/overview"), nil), // what the dashboard polls
 		read("api-history", getFromAPI("/v1/projects/PROJECT/deployments"), nil),
-		read("dashboard-overview", getFromDashboard("/api/snapshot"), nil),
+		read("dashboard-snapshot", getFromDashboard("/api/snapshot"), nil),
 		read("dashboard-history", getFromDashboard("/api/v1/projects/PROJECT/deployments"), nil),
 		read("dashboard-traffic", getFromDashboard("/api/v1/projects/PROJECT/traffic"), nil),
 	}
 	mountSteps = []step{firstApply, unchanged, update("update-file", "2", "1")}
 )
 
+// allCases ends with the longest cases, so that a run that is cut short has most rows.
 var allCases = []benchCase{
-	{name: "flat", size: 3, unit: "services", takes: "?", shape: flat,
-		steps: slices.Concat(changes, reads, lifecycle)},
-	{name: "chain", size: 2, unit: "services", takes: "?", shape: chain,
-		steps: slices.Concat(changes, lifecycle)},
-	{name: "defaults", size: 3, unit: "services", takes: "?", shape: chainWithDefaults, onlySmall: true,
-		steps: []step{
-			firstApply.waiting(10 * time.Second), updateOne.waiting(10 * time.Second),
-			restart.waiting(2 * time.Second), stop, start.waiting(2 * time.Second),
-		}},
-	{name: "replicas", size: 2, unit: "replicas", takes: "?", shape: replicas,
-		steps: []step{firstApply, updateOne, down}},
-	{name: "mount", size: 100, large: 10_000, unit: "files", takes: "?", shape: wideMount,
-		steps: mountSteps},
-	{name: "logs", size: 10_000, unit: "lines", takes: "?", shape: single,
-		steps: []step{
-			deploy, fillLog,
-			read("tail", command("logs -n 100 s0"), command("logs --tail 100 s0")),
-			read("all", readWholeLog("logs -n all s0"), readWholeLog("logs s0")),
-		}},
-	{name: "follow", size: 100_000, unit: "lines", takes: "?", shape: single,
-		steps: []step{deploy, {name: "logs-f", orch: followLog, compose: followLog, target: same}}},
-	{name: "registry", size: 1, unit: "services", takes: "?", shape: fromRegistry,
-		steps: []step{firstApply, unchanged}},
-	{name: "many", size: 20, unit: "services", takes: "?", shape: portless, onProcesses: true,
+	{name: "flat", size: 2, unit: "services", shape: flat, steps: slices.Concat(changes, reads, lifecycle)},
+	{name: "many", size: 20, unit: "services", shape: portless, onProcesses: true,
 		steps: slices.Concat(changes, reads, requests, []step{idle}, lifecycle)},
+	{name: "defaults", size: 3, unit: "chained services", shape: chainWithDefaults, onlySmall: true, steps: []step{
+		firstApply.waiting(10 * time.Second), restart.waiting(2 * time.Second), stop, start.waiting(2 * time.Second),
+	}},
+	{name: "mount", size: 100, large: 10_000, unit: "files", shape: wideMount, steps: mountSteps},
+	{name: "logs", size: 10_000, unit: "lines", shape: single, steps: []step{
+		deploy, fillLog,
+		read("tail", command("logs -n 100 s0"), command("logs --tail 100 s0")),
+		read("all", readWholeLog("logs -n all s0"), readWholeLog("logs s0")),
+	}},
+	{name: "follow", size: 100_000, unit: "lines", shape: single, steps: []step{
+		deploy, {name: "logs-f", orch: followLog, compose: followLog, target: same},
+	}},
+	{name: "registry", size: 1, unit: "services", shape: fromRegistry, steps: []step{firstApply, unchanged}},
 
-	// The shapes below show whether a gain holds beyond the cases that it was made for.
-	{name: "fan-in", size: 2, unit: "dependencies", takes: "?", shape: fanIn,
-		steps: []step{firstApply, unchanged, down}},
-	{name: "graph", size: 7, unit: "services", takes: "?", shape: randomGraph, onProcesses: true,
+	// These four shapes show whether a gain holds beyond the cases that it was made for.
+	{name: "graph", size: 7, unit: "services", shape: randomGraph, onProcesses: true,
 		steps: slices.Concat([]step{firstApply, unchanged, idle}, lifecycle)},
-	{name: "variables", size: 90, unit: "variables", takes: "?", shape: manyVariables,
-		steps: []step{firstApply, unchanged, updateOne}},
-	{name: "deep", size: 170, unit: "files", takes: "?", shape: deepMount,
-		steps: mountSteps},
+	{name: "variables", size: 90, unit: "variables", shape: manyVariables, steps: []step{firstApply, unchanged}},
+	{name: "deep", size: 170, unit: "files", shape: deepMount, steps: mountSteps},
+	{name: "fan-in", size: 2, unit: "dependencies", shape: fanIn, steps: []step{firstApply, unchanged, down}},
+
+	{name: "replicas", size: 2, unit: "replicas", shape: replicas, steps: []step{firstApply, updateOne}},
+	{name: "chain", size: 2, unit: "services", shape: chain, steps: slices.Concat(changes, lifecycle)},
 }
 
 func update(name, first, rest string) step {

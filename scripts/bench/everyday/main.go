@@ -23,6 +23,7 @@ Ratio is orch's wall time over Compose's. Growth is that of orch's wall / CPU ti
 CPU time may grow no faster than the size. Reads are medians of %d runs.
 Services set rollout.steady to %s, because the targets leave out that one wait; the case "defaults" includes it.
 They have no healthcheck, so Compose only waits until they run. Its "up" has --wait; "start" and "restart" lack it.
+The cases "many" and "graph" run on the process engine, without Compose.
 
 `
 
@@ -84,10 +85,9 @@ func parseFlags(args []string) (cfg config, err error) {
 	f.DurationVar(&cfg.timeout, "timeout", 3*time.Minute, "count a command as failed after this time")
 	f.Usage = func() {
 		f.PrintDefaults()
-		fmt.Fprintln(f.Output(), "\nThe cases, with their sizes and about how long they take on two cores:")
+		fmt.Fprintln(f.Output(), "\nThe cases, with their sizes:")
 		for _, c := range allCases {
-			sizes := fmt.Sprint(config{}.sizesOf(c), " ", c.unit)
-			fmt.Fprintf(f.Output(), "  %-10s %-24s %s\n", c.name, sizes, c.takes)
+			fmt.Fprintf(f.Output(), "  %-10s %v %s\n", c.name, config{}.sizesOf(c), c.unit)
 		}
 	}
 	if err := f.Parse(args); err != nil {
