@@ -24,6 +24,7 @@ CPU time may grow no faster than the size. Reads are medians of %d runs.
 Services set rollout.steady to %s, because the targets leave out that one wait; the case "defaults" includes it.
 They have no healthcheck, so Compose only waits until they run. Its "up" has --wait; "start" and "restart" lack it.
 The cases "many" and "graph" run on the process engine, without Compose.
+In update-file, Compose replaces nothing, because its container sees the changed file at once.
 
 `
 
