@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-const rowFormat = "%-26s %7v %8s %7s %7s %8s %6s %12s  %-8s %-6s %s"
+const rowFormat = "%-28s %7v %8s %7s %7s %8s %6s %12s  %-8s %-6s %s"
 
 // sample is the cost of one command. Its zero value means that nothing was measured.
 type sample struct {

@@ -18,6 +18,7 @@ import (
 	"regexp"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -144,6 +145,7 @@ func (n *Node) Purge() error {
 		args := append([]string{"purge"}, n.args()...)
 		cmd := exec.Command(filepath.Join(n.cluster.Binaries.Dir, "orchd"), append(args, "--data-dir="+dir)...)
 		cmd.Env = n.env()
+		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a second Ctrl-C must not end the cleanup
 		out, purgeErr := cmd.CombinedOutput()
 		if purgeErr != nil {
 			err = errors.Join(err, fmt.Errorf("purge %s: %w\n%s", n.ID, purgeErr, out))
