@@ -56,17 +56,16 @@ func (r *Runner) copyBundle(ctx context.Context, path string, revision fsm.Revis
 	return r.sharedCopies.linkOrExtract(sharedCopyName(r.cfg.BootID, revision, b), path, extract)
 }
 
-// sharedCopyName is equal for the mounts of one project whose copies would be equal, during one boot.
+// sharedCopyName is equal for the mounts of one service whose copies would be equal, during one boot. The engine
+// creates mount points in a copy, for the spec's mounts and for the image's volumes.
 func sharedCopyName(bootID string, revision fsm.Revision, b appspec.Bundle) string {
 	spec := revision.Spec
-	identity := []any{bootID, spec.Project, b.Digest, revision.CopyTime(b.Target).Unix()}
-
-	inner := mountTargetsBelow(spec, b.Target) // the engine creates their mount points in the copy
-	if spec.Project == "" || len(inner) > 0 {
-		identity = append(identity, spec.Name)
+	identity := []any{
+		bootID, spec.Project, spec.Name, b.Digest, b.Target, revision.CopyTime(b.Target).Unix(),
+		spec.Image, revision.ImageID,
 	}
-	if len(inner) > 0 {
-		identity = append(identity, revision.Build, b.Target, inner)
+	if inner := mountTargetsBelow(spec, b.Target); len(inner) > 0 {
+		identity = append(identity, revision.Build, inner)
 	}
 
 	return fmt.Sprintf("%.16x", sha256.Sum256(fmt.Appendln(nil, identity...)))

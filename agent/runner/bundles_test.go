@@ -93,7 +93,8 @@ func TestWhichMountsShareACopy(t *testing.T) {
 		change func(*bundleFixture, *revision)
 		want   int32 // extractions for one container before the change, and two after it
 	}{
-		"another service": {func(_ *bundleFixture, r *revision) { r.Spec.Name = "worker" }, 1},
+		"another service": {func(_ *bundleFixture, r *revision) { r.Spec.Name = "worker" }, 2},
+		"another image":   {func(_ *bundleFixture, r *revision) { r.ImageID = "sha256:2" }, 2},
 		"another build":   {func(_ *bundleFixture, r *revision) { r.Build++ }, 1},
 		"a new orchd":     {func(f *bundleFixture, _ *revision) { f.start(f.cfg.FilesDir, "boot-1") }, 1},
 		"a reboot":        {func(f *bundleFixture, _ *revision) { f.start(f.cfg.FilesDir, "boot-2") }, 2},

@@ -50,7 +50,7 @@ func (s Spec) checkMounts(check func(ok bool, key string, value any, want string
 }
 
 // Bundle is a directory or file that is mounted into a container. The nodes store its content
-// outside the log, by digest. Each container gets its own copy.
+// outside the log, by digest. A container mounts a copy of it.
 type Bundle struct {
 	Target string `json:"target" yaml:"target"` // absolute path in the container
 	Digest string `json:"digest" yaml:"digest"` // sha256:HEX of its archive

@@ -137,6 +137,7 @@ func (f *follower) begin(src source) (o engine.Output, due bool) {
 			due = len(p.parts) == 0
 			p.reading, p.followed = due, due && !f.cfg.Timed
 		case !slices.Contains(p.parts, src.Part):
+			o.Resumes = o.Resumes && len(p.parts) == 0 // a later part begins where the one before has ended
 			p.parts, due = append(p.parts, src.Part), !src.Last.Before(p.next)
 		}
 	})

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -71,6 +72,43 @@ func TestFollowSaysWhichLinesTheEngineHasLost(t *testing.T) {
 	})
 }
 
+func TestFollowSaysWhichLinesAKeptFileLacks(t *testing.T) {
+	for oldest, want := range map[int][]string{30: {"30", "40", "50"}, 40: {"30", lostLines, "40", "50"}} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newSearchFixture(t)
+			f.cfg.Engine = rotatingEngine{}
+
+			// The container is removed once its history has been read.
+			var looks atomic.Int32
+			f.cfg.Containers = func(context.Context) ([]engine.Container, error) {
+				switch looks.Add(1) {
+				case 1:
+					return []engine.Container{{ID: "loud", State: "running", Labels: webLabels}}, nil
+				case 2:
+					f.keepAs("loud", slices.Compact([]int{oldest, 40, 50})...)
+				}
+				return nil, nil
+			}
+
+			if got := f.followUntil(t, "50"); !slices.Equal(got, want) {
+				t.Errorf("with a file from second %d: followed %q, want %q", oldest, got, want)
+			}
+		})
+	}
+}
+
+// keepAs is like keep, for the container of web/1 with that ID.
+func (f searchFixture) keepAs(id string, seconds ...int) {
+	web := archive.Service{Name: "web", Added: 10, Project: "shop", ProjectCreated: 5}
+	c := archive.Container{Service: web, ID: id, Replica: "1"}
+	f.Archive.Keep(context.Background(), c, func(_ context.Context, w io.Writer) error {
+		for _, n := range seconds {
+			fmt.Fprintf(w, "%s %d\n", archive.Stamp(second(n)), n)
+		}
+		return nil
+	})
+}
+
 // scriptedPeer responds to each request with the next of its streams, and knows only the JSON format.
 type scriptedPeer struct{ streams []string }
 
@@ -88,7 +126,7 @@ func TestFollowSaysWhichLinesWereLostWhileAPeerWasAway(t *testing.T) {
 		return fmt.Sprintf(`{"at":"%s","service":"web","number":1,%s}`+"\n", archive.Stamp(second(n)), rest)
 	}
 
-	for oldest, want := range map[int][]string{30: {"30", "40", "50"}, 40: {"30", "40", lostLines, "50"}} {
+	for oldest, want := range map[int][]string{30: {"30", "40", "50"}, 40: {"30", "40", "may have " + lostLines, "50"}} {
 		synctest.Test(t, func(t *testing.T) {
 			peer := &scriptedPeer{[]string{
 				entry(30, `"line":"30"`),

@@ -106,6 +106,7 @@ func (n *nodeStream) run(ctx context.Context) {
 			case e.Notice == api.LogExpired && q.Grep == "":
 				if last, resumes := alreadySent[replicaOf(e)]; resumes && e.Number > 0 && e.At.After(last) {
 					e = lossNotice(e, last, e.At)
+					e.Line = "may have " + e.Line // the log is only known to be large enough for a rotation
 				}
 			case e.Notice == "" && !e.Untimed:
 				if !e.At.After(alreadySent[replicaOf(e)]) {

@@ -194,6 +194,9 @@ func (s nodeSearch) copySource(ctx context.Context, src source, o engine.Output,
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case src.kind == keptFile:
+		if o.Resumes && src.First.After(o.Since) { // it lacks the last line that was read
+			o.Lost(o.Since, src.First)
+		}
 		return s.Archive.Read(src.File, w)
 	case src.kind == savedOutput:
 		number, _ := strconv.Atoi(src.Replica)

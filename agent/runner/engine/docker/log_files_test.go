@@ -120,7 +120,7 @@ func TestFollowedLineArrivesOnceItIsWhole(t *testing.T) {
 		record := l.nextRecord()
 		for _, step := range [][2]string{{record[:20], ""}, {record[20:], "1"}} {
 			l.append(step[0])
-			time.Sleep(logPollInterval)
+			time.Sleep(quietLogPollInterval)
 			synctest.Wait()
 			l.expect(step[1])
 		}
@@ -129,6 +129,19 @@ func TestFollowedLineArrivesOnceItIsWhole(t *testing.T) {
 		mustAll(t, os.Remove(l.name))
 		exit()
 		l.expect("1 2")
+	})
+}
+
+func TestTruncatedFileIsFollowedFromItsStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newRotatedLog(t)
+		l.append(l.nextRecord() + l.nextRecord())
+		exit := l.follow(nil)
+
+		mustAll(t, os.Truncate(l.name, 0))
+		l.append(l.nextRecord())
+		exit()
+		l.expect("1 2 3")
 	})
 }
 

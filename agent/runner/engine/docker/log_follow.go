@@ -8,11 +8,15 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"orch/agent/lib/backoff"
 )
 
 const (
-	// logPollInterval is the time between looks at a followed log. inotify would allow only 128 readers.
-	logPollInterval = 15 * time.Millisecond
+	// logPollInterval is the time between looks at a followed log, and doubles up to quietLogPollInterval while
+	// nothing changes. inotify would allow only 128 readers.
+	logPollInterval      = 15 * time.Millisecond
+	quietLogPollInterval = 120 * time.Millisecond
 	// maxUnreadLogFiles bounds the files that wait for a slow reader, and so the disk space that it holds.
 	maxUnreadLogFiles = 6
 )
@@ -42,7 +46,10 @@ func (r *logFileReader) follow(ctx context.Context, path logPath, files []*logFi
 
 	var exitErr error
 	for hasExited := false; ctx.Err() == nil; {
-		isComplete := w.hasUnread() // Docker finishes a file before it creates the next
+		isComplete := w.hasUnread()                                                  // Docker finishes a file before it creates the next
+		if info, err := current.Stat(); err == nil && info.Size() < current.offset { // somebody has truncated it
+			current.offset = 0
+		}
 		if err := r.read(current, math.MaxInt64); err != nil {
 			return err
 		}
@@ -70,30 +77,28 @@ func (r *logFileReader) follow(ctx context.Context, path logPath, files []*logFi
 }
 
 func (w *logWatcher) run(ctx context.Context) {
-	tick := time.Tick(logPollInterval)
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick:
-			w.look()
+	for interval := logPollInterval; backoff.Sleep(ctx, interval); {
+		interval = min(2*interval, quietLogPollInterval)
+		if w.look() {
+			interval = logPollInterval
 		}
 	}
 }
 
-// look ignores errors, because a file is missing during a rotation, and after its container's removal.
-func (w *logWatcher) look() {
+// look reports whether the log has changed. It ignores errors, because a file is missing during a rotation, and
+// after its container's removal.
+func (w *logWatcher) look() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
 	info, err := os.Stat(w.path.name)
 	if err != nil {
-		return
+		return false
 	}
 
 	isSame := os.SameFile(info, w.newest.info)
 	if isSame && info.Size() == w.size {
-		return
+		return false
 	}
 
 	w.size = info.Size()
@@ -105,6 +110,7 @@ func (w *logWatcher) look() {
 	case w.changed <- struct{}{}:
 	default:
 	}
+	return true
 }
 
 func (w *logWatcher) openNewFiles() {
