@@ -304,12 +304,7 @@ func (s *State) repositorySince() int64 {
 // BackupLosses says which protection volumes lose when the state becomes after. The sentences are
 // for display, and are never stored.
 func (s *State) BackupLosses(after *State) (losses []string) {
-	var names []string
-	for _, sv := range slices.Concat(s.Services, after.Services) {
-		for _, v := range filter(sv.Spec.Volumes, func(v appspec.Volume) bool { return v.Backup != nil }) {
-			names = append(names, v.Name)
-		}
-	}
+	names := append(s.backedUpVolumeNames(), after.backedUpVolumeNames()...)
 	slices.Sort(names)
 
 	add := func(format string, args ...any) { losses = append(losses, fmt.Sprintf(format, args...)) }
@@ -338,6 +333,18 @@ func (s *State) BackupLosses(after *State) (losses []string) {
 	}
 
 	return losses
+}
+
+// backedUpVolumeNames returns the name of each volume that a spec gives a backup, with repeats.
+func (s *State) backedUpVolumeNames() (names []string) {
+	for i := range s.Services {
+		for _, v := range s.Services[i].Spec.Volumes {
+			if v.Backup != nil {
+				names = append(names, v.Name)
+			}
+		}
+	}
+	return names
 }
 
 func (s *State) hasStoredBackup(volume string) bool {

@@ -107,13 +107,13 @@ type DeployedService struct {
 // Result returns the outcome of the deployment as a whole. Stopped services count only if it has changed
 // no others.
 func (d Deployment) Result() Outcome {
-	counted := filter(d.Services, func(s DeployedService) bool { return s.Outcome != "" && !s.Stopped })
-	if len(counted) == 0 && !d.HasUndo() {
-		counted = d.Services
-	}
+	counts := func(s DeployedService) bool { return s.Outcome != "" && !s.Stopped }
+	allCount := !slices.ContainsFunc(d.Services, counts) && !d.HasUndo()
 
 	has := func(o Outcome) bool {
-		return slices.ContainsFunc(counted, func(s DeployedService) bool { return s.Outcome == o })
+		return slices.ContainsFunc(d.Services, func(s DeployedService) bool {
+			return s.Outcome == o && (allCount || counts(s))
+		})
 	}
 
 	switch {
@@ -134,10 +134,14 @@ func (d Deployment) Result() Outcome {
 
 // Service returns the entry of a service.
 func (d Deployment) Service(name string) (DeployedService, bool) {
-	if i := slices.IndexFunc(d.Services, func(s DeployedService) bool { return s.Name == name }); i >= 0 {
+	if i, ok := findEntry(d.Services, name); ok {
 		return d.Services[i], true
 	}
 	return DeployedService{}, false
+}
+
+func findEntry(s []DeployedService, name string) (int, bool) {
+	return sort.Find(len(s), func(i int) int { return cmp.Compare(name, s[i].Name) })
 }
 
 func findHistory(s []ProjectHistory, project string) (int, bool) {

@@ -49,10 +49,8 @@ func (d *draft) editDeployments(project string, edit func(*Deployment)) {
 // editEntries calls edit with the entries of a service in all deployments of its project.
 func (d *draft) editEntries(spec appspec.Spec, edit func(*DeployedService)) {
 	d.editDeployments(spec.Project, func(deployment *Deployment) {
-		for i := range deployment.Services {
-			if entry := &deployment.Services[i]; entry.Name == spec.Name && entry.Revision != 0 {
-				edit(entry)
-			}
+		if i, ok := findEntry(deployment.Services, spec.Name); ok && deployment.Services[i].Revision != 0 {
+			edit(&deployment.Services[i])
 		}
 	})
 }
@@ -95,9 +93,12 @@ func (d *Deployment) remove(service string) {
 }
 
 func (d *Deployment) put(entry DeployedService) {
-	d.drop(entry.Name)
-	d.Services = append(d.Services, entry)
-	slices.SortFunc(d.Services, func(a, b DeployedService) int { return cmp.Compare(a.Name, b.Name) })
+	i, listed := findEntry(d.Services, entry.Name)
+	rest := d.Services[i:]
+	if listed {
+		rest = rest[1:]
+	}
+	d.Services = slices.Concat(d.Services[:i], []DeployedService{entry}, rest)
 }
 
 // beginDeployment adds a deployment that has changed nothing yet. to is the one that it returns to, or 0.
@@ -116,9 +117,9 @@ func (d *draft) beginDeployment(project string, r DeploymentRequest, to uint64) 
 
 	next := Deployment{Number: last.Number + 1, Index: d.index, At: d.Stamp, By: d.by, Request: r, To: to}
 	next.AfterFailure = r.Command != CommandApply && last.leavesFailedData()
-	for _, sv := range d.ProjectServices(project) {
+	for sv := range d.servicesOf(project) {
 		if !sv.Removing && !sv.StartPending {
-			next.Services = append(next.Services, unchangedEntry(sv))
+			next.Services = append(next.Services, unchangedEntry(*sv))
 		}
 	}
 
@@ -201,7 +202,7 @@ func (d *draft) recordChange(sv Service, r DeploymentRequest) {
 // remainingAfter keeps only as many names as the project may have services, because records are never refused.
 func (s *State) remainingAfter(spec appspec.Spec, r DeploymentRequest) []string {
 	names := filter(r.Remaining, func(name string) bool { return name != spec.Name && appspec.ValidName(name) })
-	return names[:min(len(names), max(s.Share(spec.Project).Addresses, len(s.ProjectServices(spec.Project))))]
+	return names[:min(len(names), max(s.Share(spec.Project).Addresses, s.countServices(spec.Project)))]
 }
 
 // recordNoChange keeps a deployment from waiting for a service that turned out to need no change.

@@ -110,10 +110,11 @@ func (d *draft) syncImages() {
 	}
 
 	names := map[string]string{}
-	for _, sv := range d.Services {
-		for _, r := range sv.Revisions {
-			if key := r.ImageKey(); key != "" {
-				names[key] = r.Spec.Image
+	for i := range d.Services {
+		revisions := d.Services[i].Revisions
+		for k := range revisions {
+			if key := revisions[k].ImageKey(); key != "" {
+				names[key] = revisions[k].Spec.Image
 			}
 		}
 	}

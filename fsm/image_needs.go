@@ -49,8 +49,12 @@ func (s *State) mayStartContainer(sv Service) bool {
 
 // WantedImages returns the keys of the images that every node should get: the needed ones, those of the newest
 // revisions, pushed ones, and those that only drained nodes have. Other images stay where they are.
-func (s *State) WantedImages() (keys []string) {
-	keys = append(s.NeededImages(), s.lastCopyKeys()...)
+func (s *State) WantedImages() []string {
+	return s.withWantedImages(append(s.NeededImages(), s.lastCopyKeys()...))
+}
+
+// withWantedImages adds the other WantedImages to the keys of the needed images and the last copies.
+func (s *State) withWantedImages(keys []string) []string {
 	for _, sv := range s.Services {
 		next, _ := s.RevisionToPlace(sv)
 		keys = append(keys, sv.Newest().ImageKey(), next.ImageKey())
@@ -65,11 +69,11 @@ func (s *State) WantedImages() (keys []string) {
 
 // ImagesToFetch returns the keys of the images that a node fetches if it finds them missing.
 func (s *State) ImagesToFetch(node string) []string {
-	wanted := s.WantedImages()
+	keys := append(s.NeededImages(), s.lastCopyKeys()...)
+	wanted := s.withWantedImages(slices.Clone(keys))
 	if s.AtLevel() < IntegrityLevel {
 		return wanted
 	}
-	keys := append(s.NeededImages(), s.lastCopyKeys()...)
 	for _, i := range s.Images {
 		if own := i.On(node); own.Has || own.Removed {
 			continue

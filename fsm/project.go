@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"sort"
 	"strings"
@@ -177,7 +178,29 @@ func (s *State) HasIsolatedProject() bool {
 
 // ProjectServices returns the services of a project, including those that are being deleted.
 func (s *State) ProjectServices(project string) []Service {
-	return filter(s.Services, func(sv Service) bool { return sv.Spec.Project == project })
+	services := slices.Grow([]Service(nil), s.countServices(project))
+	for sv := range s.servicesOf(project) {
+		services = append(services, *sv)
+	}
+	return services
+}
+
+// servicesOf is ProjectServices without the copies. The caller must not modify a service.
+func (s *State) servicesOf(project string) iter.Seq[*Service] {
+	return func(yield func(*Service) bool) {
+		for i := range s.Services {
+			if sv := &s.Services[i]; sv.Spec.Project == project && !yield(sv) {
+				return
+			}
+		}
+	}
+}
+
+func (s *State) countServices(project string) (count int) {
+	for range s.servicesOf(project) {
+		count++
+	}
+	return count
 }
 
 // checkProjects checks that the records are sorted and bounded.

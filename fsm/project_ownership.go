@@ -74,8 +74,10 @@ func (s *State) SharedUses(spec appspec.Spec) (uses []SharedUse) {
 	}
 
 	for _, v := range spec.Volumes {
-		_, mounted := old.Spec.Volume(v.Name)
-		if owners := s.VolumeProjects(v.Name); !mounted && !slices.Contains(owners, spec.Project) {
+		if _, mounted := old.Spec.Volume(v.Name); mounted {
+			continue
+		}
+		if owners := s.VolumeProjects(v.Name); !slices.Contains(owners, spec.Project) {
 			for _, project := range owners {
 				add("volume", v.Name, project)
 			}

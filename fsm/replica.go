@@ -279,9 +279,11 @@ func (s *State) checkReplicaNames(spec appspec.Spec) error {
 	}
 
 	old, _ := s.Service(spec.Name)
+	hasReplicas := spec.HasScope(appspec.ScopeReplica)
 	for i := range s.Services {
 		other := &s.Services[i]
-		if other.Name == spec.Name || other.Removing {
+		mayClash := hasReplicas || len(other.Spec.Volumes) > 0
+		if !mayClash || other.Name == spec.Name || other.Removing {
 			continue
 		}
 

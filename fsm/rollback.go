@@ -156,7 +156,7 @@ func (s *State) RollbackSteps(project string, to Deployment) (steps RollbackStep
 
 // addedSince returns the services that may run, although a deployment did not have them.
 func (s *State) addedSince(project string, d Deployment) (names []string) {
-	for _, sv := range s.ProjectServices(project) {
+	for sv := range s.servicesOf(project) {
 		_, listed := d.Service(sv.Name)
 		mayRun := !sv.Stopped || sv.Asleep
 		if !listed && !sv.Removing && mayRun {

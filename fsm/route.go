@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"orch/fsm/appspec"
 )
@@ -17,7 +18,7 @@ var ErrRouteTaken = errors.New("route conflict")
 // services that are not being deleted win, and then the oldest.
 func (s *State) RouteOwners() map[appspec.Route]string {
 	owners := map[appspec.Route]string{}
-	for _, sv := range s.ByAge() {
+	for _, sv := range s.pointersByAge() {
 		for _, r := range sv.Spec.NormalRoutes() {
 			if _, taken := owners[r]; !taken {
 				owners[r] = sv.Name
@@ -29,8 +30,21 @@ func (s *State) RouteOwners() map[appspec.Route]string {
 
 // ByAge returns the services oldest first, with those that are being deleted at the end.
 func (s *State) ByAge() []Service {
-	services := slices.Clone(s.Services)
-	slices.SortStableFunc(services, func(a, b Service) int {
+	services := make([]Service, len(s.Services))
+	for i, sv := range s.pointersByAge() {
+		services[i] = *sv
+	}
+	return services
+}
+
+// pointersByAge is ByAge without the copies, because a service is too large to be sorted quickly.
+func (s *State) pointersByAge() []*Service {
+	services := make([]*Service, len(s.Services))
+	for i := range s.Services {
+		services[i] = &s.Services[i]
+	}
+
+	slices.SortStableFunc(services, func(a, b *Service) int {
 		if a.Removing != b.Removing {
 			if a.Removing {
 				return 1
@@ -63,7 +77,7 @@ func (s *State) Shadowed() (out []Shadow) {
 }
 
 // createdAt returns the time (ms) at which a service was created, as far as it is known.
-func (sv Service) createdAt() int64 {
+func (sv *Service) createdAt() int64 {
 	if sv.Added == 0 && len(sv.Revisions) > 0 {
 		return sv.Revisions[0].At
 	}
@@ -135,11 +149,14 @@ func (s *State) routeConflicts(service string) func(appspec.Route) (owner string
 	if old, ok := s.Service(service); ok && !old.Removing {
 		had = setOf(old.Spec.NormalRoutes())
 	}
-	owners := s.RouteOwners()
+	owners := sync.OnceValue(s.RouteOwners) // most specs claim no new route
 	return func(r appspec.Route) (string, bool) {
-		name, taken := owners[r]
+		if had[r] {
+			return "", false
+		}
+		name, taken := owners()[r]
 		owner, _ := s.Service(name)
-		return name, taken && name != service && !owner.Removing && !had[r]
+		return name, taken && name != service && !owner.Removing
 	}
 }
 

@@ -55,8 +55,9 @@ func (d *draft) allocateAddress(service string) int {
 		return d.takeReservedAddress(i)
 	}
 
-	taken := map[int]bool{}
-	for _, s := range d.Services {
+	taken := make(map[int]bool, len(d.Services))
+	for i := range d.Services {
+		s := &d.Services[i]
 		taken[s.AddressNumber] = true
 		for _, number := range s.ReplicaAddresses {
 			taken[number] = true
@@ -137,6 +138,9 @@ func (s *State) checkAliasClashes(spec appspec.Spec) error {
 	for i := range s.Services {
 		other := &s.Services[i]
 		if other.Name == spec.Name || other.Removing || other.Spec.Project != spec.Project {
+			continue
+		}
+		if len(spec.Aliases) == 0 && len(other.Spec.Aliases) == 0 {
 			continue
 		}
 

@@ -122,18 +122,30 @@ func (u *Usages) add(s *State, project string, amount Usage) {
 
 // serviceUsages returns the part of Usages that services take.
 func (s *State) serviceUsages() Usages {
-	u := Usages{Projects: map[string]Usage{}}
+	byProject := map[string]*Usage{}
+	ports := 0
 	for i := range s.Services {
 		sv := &s.Services[i]
 		used := sv.networkUsage(sv.Decision.Desired)
-		ports := u.Cluster.Ports + used.Ports
+		ports += used.Ports
 		for k := range sv.Revisions {
 			used.Ports = max(used.Ports, sv.Revisions[k].Spec.Scale.Min)
 		}
 		used.SpecBytes, used.StateBytes = sv.Size.Spec, sv.Size.Room
-		u.add(s, sv.Spec.Project, used)
-		u.Cluster.Ports = ports
+
+		sum := byProject[sv.Spec.Project]
+		if sum == nil {
+			sum = &Usage{}
+			byProject[sv.Spec.Project] = sum
+		}
+		*sum = sum.plus(used)
 	}
+
+	u := Usages{Projects: map[string]Usage{}}
+	for project, sum := range byProject {
+		u.add(s, project, *sum)
+	}
+	u.Cluster.Ports = ports
 	return u
 }
 
@@ -269,6 +281,10 @@ func (s *State) CheckLimits(commands ...Command) error {
 // checkGrowth refuses a command that ends above a limit and has added to that resource. Shares apply if its author is
 // a scoped user. A restore is limited only by the room in the state.
 func checkGrowth(before, after *State, c Command) error {
+	if sharesCountedLists(before, after) { // the plan of each unchanged service gets here
+		return nil
+	}
+
 	base := *before
 	base.Histories = after.Histories // every update adds to them, and must remain possible
 	base.EnvUndos = after.EnvUndos   // and so must the removal of a variable
@@ -315,6 +331,24 @@ func checkGrowth(before, after *State, c Command) error {
 
 	return nil
 }
+
+// sharesCountedLists reports whether a command has copied, and so may have changed, none of the lists whose growth
+// is limited.
+func sharesCountedLists(before, after *State) bool {
+	return !slices.Contains([]bool{
+		isSameList(before.Services, after.Services),
+		isSameList(before.Projects, after.Projects),
+		isSameList(before.Separated, after.Separated),
+		isSameList(before.KeptEnv, after.KeptEnv),
+		isSameList(before.Volumes, after.Volumes),
+		isSameList(before.Images, after.Images),
+		isSameList(before.Leases, after.Leases),
+		isSameList(before.Directories, after.Directories),
+		isSameList(before.UsedReplicas, after.UsedReplicas),
+	}, false)
+}
+
+func isSameList[T any](a, b []T) bool { return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0]) }
 
 func (r resource) shareAdvice(account string) string {
 	return fmt.Sprintf("remove %s; an admin can raise the limit with 'orchctl project set %s --max-share PERCENT'", r.remove,

@@ -23,8 +23,10 @@ func FormatDuration(d time.Duration) string {
 	if d > day && d%day == 0 {
 		return fmt.Sprintf("%dd", d/day)
 	}
-	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
+	return zeroUnitsReplacer.Replace(d.String())
 }
+
+var zeroUnitsReplacer = strings.NewReplacer("h0m0s", "h", "m0s", "m")
 
 // UnmarshalText reads what time.ParseDuration reads, or a number of days such as 7d.
 func (d *Duration) UnmarshalText(b []byte) error {
