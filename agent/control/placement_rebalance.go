@@ -30,7 +30,7 @@ func (m rebalanceMove) matches(row fsm.Container) bool {
 // complete before it had started.
 func nextRebalance(v *fsm.State, now int64) rebalanceMove {
 	nodes, stable := stableNodes(v, now)
-	if !stable || v.Reboot.Active() {
+	if !stable || len(nodes) < 2 || v.Reboot.Active() {
 		return rebalanceMove{}
 	}
 

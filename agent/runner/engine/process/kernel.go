@@ -2,11 +2,13 @@ package process
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 
 	"orch/agent/runner/engine"
@@ -22,8 +24,13 @@ type processIdentity struct {
 	Boot  string `json:"boot"`  // /proc/sys/kernel/random/boot_id
 }
 
+var readBootID = sync.OnceValues(func() (string, error) {
+	id, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	return strings.TrimSpace(string(id)), err
+})
+
 func identifyProcess(pid int) (processIdentity, error) {
-	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	boot, err := readBootID()
 	if err != nil {
 		return processIdentity{Pid: pid}, fmt.Errorf("identify process: %w", err)
 	}
@@ -31,7 +38,7 @@ func identifyProcess(pid int) (processIdentity, error) {
 	if err != nil {
 		return processIdentity{Pid: pid}, fmt.Errorf("identify process: %w", err)
 	}
-	return processIdentity{Pid: pid, Start: start, Boot: strings.TrimSpace(string(boot))}, nil
+	return processIdentity{Pid: pid, Start: start, Boot: boot}, nil
 }
 
 // procStat reads the state and start time of a process.
@@ -51,16 +58,18 @@ func procStat(pid int) (state byte, start uint64, err error) {
 
 // status reports whether the process is alive, and whether it is stopped (state T).
 func (p processIdentity) status() (alive, paused bool) {
-	current, err := identifyProcess(p.Pid)
-	if err != nil || current != p {
+	if boot, err := readBootID(); err != nil || boot != p.Boot {
 		return false, false
 	}
-	state, _, err := procStat(p.Pid)
-	if err != nil || state == 'Z' || state == 'X' {
+	state, start, err := procStat(p.Pid)
+	if err != nil || start != p.Start || state == 'Z' || state == 'X' {
 		return false, false
 	}
 	return true, state == 'T'
 }
+
+// isPIDFree reports whether no process has the PID. Unlike status, it misses a zombie and a PID that was reused.
+func (p processIdentity) isPIDFree() bool { return errors.Is(syscall.Kill(p.Pid, 0), syscall.ESRCH) }
 
 // isGroupStopped reports whether no thread in the process group can run.
 func (p processIdentity) isGroupStopped() bool {

@@ -34,9 +34,13 @@ type Config struct {
 // DefaultListenEnv is the variable that the acts sample application reads.
 const DefaultListenEnv = "ACTS_LISTEN"
 
-// watchInterval is how often the engine polls for changes that it is not notified of: the exit of
-// an adopted process, an external pause, or a log that needs rotating.
-const watchInterval = 100 * time.Millisecond
+// The engine polls for the changes that it is not notified of.
+const (
+	// adoptedPollInterval is for the exit of an adopted process, which takes one system call to notice.
+	adoptedPollInterval = 100 * time.Millisecond
+	// fullPollInterval is for an external pause and a log that needs rotating, which take several files.
+	fullPollInterval = time.Second
+)
 
 // Engine runs containers as child processes, for hosts without a Docker Engine. The processes
 // outlive the daemon and are found again through their records. A container exits when its main
@@ -226,20 +230,38 @@ func (p *Engine) recordExit(c *childProcess, code int, reason string) {
 // watch polls every container until Close.
 func (p *Engine) watch(ctx context.Context) {
 	defer close(p.watchDone)
-	tick := time.NewTicker(watchInterval)
-	defer tick.Stop()
+	exits, full := time.NewTicker(adoptedPollInterval), time.NewTicker(fullPollInterval)
+	defer exits.Stop()
+	defer full.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
-		}
-		for _, c := range p.allChildren() {
-			p.refreshState(c)
-			// A failed rotation is no reason to stop a container. The next tick retries.
-			_ = rotateLog(c.logPath(p.cfg.Dir), c.LogMaxBytes, c.LogMaxFiles)
+		case <-exits.C:
+			for _, c := range p.vanishedChildren() {
+				p.refreshState(c)
+			}
+		case <-full.C:
+			for _, c := range p.allChildren() {
+				p.refreshState(c)
+				// A failed rotation is no reason to stop a container. The next tick retries.
+				_ = rotateLog(c.logPath(p.cfg.Dir), c.LogMaxBytes, c.LogMaxFiles)
+			}
 		}
 	}
+}
+
+// vanishedChildren returns the adopted containers that count as running, although no process has their PID.
+func (p *Engine) vanishedChildren() (vanished []*childProcess) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, c := range p.children {
+		if !c.startedByUs && c.State == engine.StateRunning && c.Process.isPIDFree() {
+			vanished = append(vanished, c)
+		}
+	}
+	return vanished
 }
 
 // BeforeRemoval sets a function that is called for each container that has exited and is about to be
