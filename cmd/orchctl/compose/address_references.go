@@ -70,8 +70,13 @@ func parseReferences(texts []string) references {
 }
 
 // addressesOf returns the addresses that have one of these hosts.
-func (r references) addressesOf(hosts ...string) []address {
-	return slices.DeleteFunc(slices.Clone(r.addresses), func(a address) bool { return !slices.Contains(hosts, a.host) })
+func (r references) addressesOf(hosts ...string) (found []address) {
+	for _, a := range r.addresses {
+		if slices.Contains(hosts, a.host) {
+			found = append(found, a)
+		}
+	}
+	return found
 }
 
 // readReferences finds the references of a service.

@@ -153,7 +153,10 @@ type converter struct {
 	defaultBackupUsed bool
 
 	network networkPlan
-	secrets []string // see secretValues
+	// onlyPlainNetwork is the result of hasOnlyPlainNetwork.
+	onlyPlainNetwork bool
+	awaited          map[awaitedService]bool // see isAwaited
+	secrets          []string                // see secretValues
 
 	input     Input
 	selection selection
@@ -216,6 +219,7 @@ func (cr *converter) convertFiles(ctx context.Context, readCluster func([]appspe
 	loadErrors := len(cr.errs)
 	skipped, skippedNames := cr.skippedServices()
 	cr.omitServicesWithoutReplicas()
+	cr.awaited = cr.findAwaitedServices()
 	cr.dropPortsOfRunOnce()
 	cr.withVolumes = cr.runningWithVolumes()
 

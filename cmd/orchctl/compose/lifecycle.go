@@ -83,14 +83,21 @@ func (cr *converter) runsOnce(s types.ServiceConfig) bool {
 
 // isAwaited reports whether another service depends on this one with the given condition.
 func (cr *converter) isAwaited(name, condition string) bool {
+	return cr.awaited[awaitedService{name, condition}]
+}
+
+type awaitedService struct{ name, condition string }
+
+func (cr *converter) findAwaitedServices() map[awaitedService]bool {
+	awaited := map[awaitedService]bool{}
 	for _, services := range []types.Services{cr.project.Services, cr.selection.whole} {
-		for _, other := range services {
-			if other.DependsOn[name].Condition == condition {
-				return true
+		for _, s := range services {
+			for name, dependency := range s.DependsOn {
+				awaited[awaitedService{name, dependency.Condition}] = true
 			}
 		}
 	}
-	return false
+	return awaited
 }
 
 // hasOptionalDependencies reports whether the cluster supports required: false.
@@ -100,6 +107,9 @@ func (cr *converter) hasOptionalDependencies() bool {
 
 // mustBeHealthy reports whether another service never starts unless this one is healthy.
 func (cr *converter) mustBeHealthy(name string) bool {
+	if !cr.isAwaited(name, types.ServiceConditionHealthy) {
+		return false
+	}
 	for _, other := range cr.project.Services {
 		if d := other.DependsOn[name]; d.Condition == types.ServiceConditionHealthy && (d.Required || !cr.hasOptionalDependencies()) {
 			return true

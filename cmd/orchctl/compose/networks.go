@@ -46,14 +46,17 @@ func (cr *converter) isInOpenProject(n *serviceNetwork) bool {
 
 // networksMatter reports whether the file's networks do more than connect all its services.
 func (cr *converter) networksMatter() bool {
-	separates := func(n *serviceNetwork) bool {
-		return slices.ContainsFunc(cr.network, func(o *serviceNetwork) bool {
-			return !cr.networksOf(n).Overlap(cr.networksOf(o))
-		})
-	}
-	return slices.ContainsFunc(cr.network, func(n *serviceNetwork) bool {
+	var distinct []appspec.Networks
+	for _, n := range cr.network {
 		own := cr.networksOf(n)
-		return own.AllInternal() || own.MTU() != 0 || own.HasExternal() || separates(n)
+		if !slices.ContainsFunc(distinct, func(other appspec.Networks) bool { return slices.Equal(own, other) }) {
+			distinct = append(distinct, own)
+		}
+	}
+
+	return slices.ContainsFunc(distinct, func(own appspec.Networks) bool {
+		separates := slices.ContainsFunc(distinct, func(other appspec.Networks) bool { return !own.Overlap(other) })
+		return own.AllInternal() || own.MTU() != 0 || own.HasExternal() || separates
 	})
 }
 
@@ -86,7 +89,7 @@ func (cr *converter) convertNetwork(key string) appspec.Network {
 // convertNetworks writes a service's networks to its draft. Without them it is on all networks of its project,
 // which is right for a file that has just one.
 func (cr *converter) convertNetworks(n *serviceNetwork, d specDraft) {
-	if cr.hasSafeDefaults() && !cr.isInOpenProject(n) && !cr.hasOnlyPlainNetwork() {
+	if cr.hasSafeDefaults() && !cr.isInOpenProject(n) && !cr.onlyPlainNetwork {
 		d.set(cr.lines.lineOf(n.at("networks")...), cr.networksOf(n), "networks")
 	}
 }

@@ -82,11 +82,13 @@ func (cr *converter) planNetworking() {
 
 	cr.planNames()
 	cr.checkNetworks()
+	cr.onlyPlainNetwork = cr.hasOnlyPlainNetwork()
 
 	for _, n := range cr.network {
+		hosts := n.hostNames()
 		for _, other := range cr.network {
 			if other != n {
-				n.incoming = append(n.incoming, other.references.addressesOf(n.hostNames()...)...)
+				n.incoming = append(n.incoming, other.references.addressesOf(hosts...)...)
 			}
 		}
 

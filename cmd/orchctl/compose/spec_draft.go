@@ -2,6 +2,7 @@ package compose
 
 import (
 	"slices"
+	"strconv"
 
 	"go.yaml.in/yaml/v3"
 
@@ -39,12 +40,35 @@ func (d specDraft) parent(line int, at []string) *yaml.Node {
 // setNew is like set, for a key that is known to be absent. It skips the search for a previous
 // value.
 func (d specDraft) setNew(line int, value any, at ...string) {
-	var v yaml.Node
-	if v.Encode(value) != nil {
+	v, err := encodeValue(value)
+	if err != nil {
 		return // cannot happen for the values that this package sets
 	}
-	setLine(&v, line)
-	specfile.AddKey(d.parent(line, at), at[len(at)-1], &v)
+	setLine(v, line)
+	specfile.AddKey(d.parent(line, at), at[len(at)-1], v)
+}
+
+// encodeValue makes the common nodes itself, because the library writes a whole document and parses it again.
+func encodeValue(value any) (*yaml.Node, error) {
+	n := &yaml.Node{Kind: yaml.ScalarNode}
+	switch value := value.(type) {
+	case string:
+		n.SetString(value)
+	case int:
+		n.Tag, n.Value = "!!int", strconv.Itoa(value)
+	case bool:
+		n.Tag, n.Value = "!!bool", strconv.FormatBool(value)
+	case []string:
+		n.Kind, n.Tag = yaml.SequenceNode, "!!seq"
+		for _, text := range value {
+			item := &yaml.Node{}
+			item.SetString(text)
+			n.Content = append(n.Content, item)
+		}
+	default:
+		return n, n.Encode(value)
+	}
+	return n, nil
 }
 
 // mergedExtensionKeys are the x-orch keys that are merged entry by entry. All others replace the
