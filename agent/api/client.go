@@ -27,6 +27,9 @@ type Client struct {
 	replacement atomic.Pointer[Client] // set by the sequence after the node has stopped responding
 }
 
+// MaxParallelRequests limits the reads that one command has in flight, and so also its queries to registries.
+const MaxParallelRequests = 8
+
 // NewClient returns a client for the node at addr, which is host:port or the path of a Unix socket.
 // transport may be nil.
 func NewClient(addr string, transport *http.Transport) *Client {
@@ -34,7 +37,8 @@ func NewClient(addr string, transport *http.Transport) *Client {
 		dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return (&net.Dialer{}).DialContext(ctx, "unix", addr)
 		}
-		transport = &http.Transport{DialContext: dial, IdleConnTimeout: time.Second}
+		transport = &http.Transport{DialContext: dial, IdleConnTimeout: time.Second,
+			MaxIdleConnsPerHost: MaxParallelRequests}
 		return &Client{http: &http.Client{Transport: transport}, base: "http://" + SocketHost, name: addr}
 	}
 	if transport == nil {
@@ -45,6 +49,16 @@ func NewClient(addr string, transport *http.Transport) *Client {
 
 // Addr returns the address or socket path of the node.
 func (c *Client) Addr() string { return c.name }
+
+// ParallelRequests returns how many requests to send at once: one, unless the transport is set up to keep more
+// connections open.
+func (c *Client) ParallelRequests() int {
+	transport, ok := c.http.Transport.(*http.Transport)
+	if !ok {
+		return 1
+	}
+	return min(max(transport.MaxIdleConnsPerHost, 1), MaxParallelRequests)
+}
 
 // Close closes idle connections.
 func (c *Client) Close() { c.currentNode().http.CloseIdleConnections() }

@@ -65,6 +65,30 @@ type ApplyOptions struct {
 	OwnVolumes string
 	// After are the migrations that an update waits for.
 	After []fsm.Migration
+	// Lookups lets the node answer from its queries for the command's other services.
+	Lookups ImageLookups
+}
+
+// ImageLookups identifies the requests for which a node asks about each image only once.
+type ImageLookups struct {
+	// ID is chosen for one command, whose requests share the responses of registries. If it is empty, none do.
+	ID string
+	// Round counts, from 1, how often the command has planned its services. The plans of one round also share the
+	// responses of the engine, which a build or a push can change. With 0, the engine is asked again.
+	Round int
+}
+
+type imageLookupsKey struct{}
+
+// WithImageLookups returns the context in which a node serves a request with ApplyOptions.Lookups.
+func WithImageLookups(ctx context.Context, l ImageLookups) context.Context {
+	return context.WithValue(ctx, imageLookupsKey{}, l)
+}
+
+// ImageLookupsOf returns the value of WithImageLookups, or the zero value.
+func ImageLookupsOf(ctx context.Context) ImageLookups {
+	l, _ := ctx.Value(imageLookupsKey{}).(ImageLookups)
+	return l
 }
 
 func (o ApplyOptions) query() url.Values {
@@ -84,6 +108,9 @@ func (o ApplyOptions) query() url.Values {
 	if o.Manual != 0 {
 		v.Set("manual", strconv.Itoa(o.Manual))
 	}
+	if o.Lookups.Round != 0 {
+		v.Set("lookup_round", strconv.Itoa(o.Lookups.Round))
+	}
 	if o.OwnVolumes != "" {
 		v["own_volume"] = strings.Split(o.OwnVolumes, ",")
 	}
@@ -92,7 +119,7 @@ func (o ApplyOptions) query() url.Values {
 	}
 
 	for name, value := range map[string]string{"digest": o.Digest, "why": o.Why, "image_key": o.ImageKey,
-		"planned_image": o.PlannedImage} {
+		"planned_image": o.PlannedImage, "lookup_id": o.Lookups.ID} {
 		if value != "" {
 			v.Set(name, value)
 		}

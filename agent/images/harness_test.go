@@ -104,6 +104,7 @@ func (c *imageCluster) addNode(id string, kind testutil.EngineKind) *imageNode {
 	}
 	n.password.Store("secret")
 	n.Service = &Service{node: id, useRegistries: true, state: c.View, log: slog.New(slog.NewTextHandler(t.Output(), nil)).With("node", id)}
+	n.lookups = &sharedLookups{}
 	n.credentials = registry.NewKeychain(func(string) (string, string, bool, error) {
 		password := n.password.Load().(string)
 		return "ann", password, password != "", nil

@@ -56,6 +56,16 @@ func fromRegistrySince(v *fsm.State, spec appspec.Spec) time.Time {
 // the image with this ID. Otherwise the image counts as built here, and the note says so if that
 // is in doubt.
 func (s *Service) digestIfPulled(ctx context.Context, image string, name registry.Name, id string) (digest, note string) {
+	type origin struct{ digest, note string }
+
+	found := shareRegistryQuery(ctx, s.lookups, "origin "+image+" "+id, func() origin {
+		digest, note := s.queryOrigin(ctx, image, name, id)
+		return origin{digest, note}
+	})
+	return found.digest, found.note
+}
+
+func (s *Service) queryOrigin(ctx context.Context, image string, name registry.Name, id string) (digest, note string) {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 
@@ -90,8 +100,8 @@ func (s *Service) digestIfPulled(ctx context.Context, image string, name registr
 // sameImageByID returns the ID and fingerprint under which a service already runs the image with
 // this digest. A service that started from a pulled image without its digest is then not restarted.
 func sameImageByID(v *fsm.State, spec appspec.Spec, digest string) (id, fingerprint string) {
-	for _, sv := range trustedServices(v, spec) {
-		if r := sv.Newest(); r.Spec.Image == spec.Image && r.ImageID == digest {
+	for _, sv := range trustedUsers(v, spec) {
+		if r := sv.Newest(); r.ImageID == digest {
 			return r.ImageID, r.Fingerprint
 		}
 	}

@@ -137,13 +137,23 @@ func (s *Service) Image(ctx context.Context, spec appspec.Spec, digest string) (
 func (s *Service) inspectLocal(
 	ctx context.Context, name string, pingTimeout time.Duration,
 ) (local engine.Image, engineUp bool, err error) {
-	pingCtx, cancel := context.WithTimeout(ctx, pingTimeout)
-	defer cancel()
-	if err := s.docker.Ping(pingCtx); err != nil {
-		return local, false, err
+	type inspection struct {
+		local    engine.Image
+		engineUp bool
+		err      error
 	}
-	local, err = s.docker.Image(ctx, name)
-	return local, true, err
+
+	found := shareEngineQuery(ctx, s.lookups, fmt.Sprint("inspect ", name, " ", pingTimeout), func() inspection {
+		pingCtx, cancel := context.WithTimeout(ctx, pingTimeout)
+		defer cancel()
+		if err := s.docker.Ping(pingCtx); err != nil {
+			return inspection{err: err}
+		}
+
+		local, err := s.docker.Image(ctx, name)
+		return inspection{local, true, err}
+	})
+	return found.local, found.engineUp, found.err
 }
 
 // lookupFailed is the result of Image if the engine did not describe the image. If the engine is down,
@@ -178,6 +188,21 @@ func (s *Service) ImageVolumes(ctx context.Context, name string, image api.Resol
 		return nil, nil
 	}
 
+	query := fmt.Sprintf("volumes %s %v %t", name, image.Image, image.Note == "")
+	found := shareEngineQuery(ctx, s.lookups, query, func() volumePaths {
+		paths, err := s.readImageVolumes(ctx, name, image)
+		return volumePaths{paths, err}
+	})
+	return slices.Clone(found.paths), found.err
+}
+
+// volumePaths is the result of a query for the VOLUMEs of an image.
+type volumePaths struct {
+	paths []string
+	err   error
+}
+
+func (s *Service) readImageVolumes(ctx context.Context, name string, image api.ResolvedImage) ([]string, error) {
 	if image.ID != "" {
 		if paths, err := s.docker.ImageVolumes(ctx, image.ID); !errors.Is(err, engine.ErrNoImage) {
 			return paths, err
@@ -195,7 +220,12 @@ func (s *Service) ImageVolumes(ctx context.Context, name string, image api.Resol
 		return nil, nil
 	}
 
-	return s.credentials.ImageVolumes(ctx, s.Pinned(name, image.Digest))
+	pinned := s.Pinned(name, image.Digest)
+	found := shareRegistryQuery(ctx, s.lookups, "volumes "+pinned, func() volumePaths {
+		paths, err := s.credentials.ImageVolumes(ctx, pinned)
+		return volumePaths{paths, err}
+	})
+	return found.paths, found.err
 }
 
 // clusterImage returns the image if it belongs to the cluster: it was pushed, or built or loaded on
@@ -222,8 +252,8 @@ func (s *Service) clusterImage(v *fsm.State, spec appspec.Spec, local engine.Ima
 		return fsm.Image{ID: local.ID, Fingerprint: local.Fingerprint}, "", builtLocally
 	}
 
-	for _, sv := range trustedServices(v, spec) {
-		if r := sv.Newest(); r.Spec.Image == name && r.Digest == "" && r.Fingerprint != "" {
+	for _, sv := range trustedUsers(v, spec) {
+		if r := sv.Newest(); r.Digest == "" && r.Fingerprint != "" {
 			return fsm.Image{ID: r.ImageID, Fingerprint: r.Fingerprint}, "", true
 		}
 	}
@@ -231,22 +261,36 @@ func (s *Service) clusterImage(v *fsm.State, spec appspec.Spec, local engine.Ima
 	return i, "", false
 }
 
-// trustedServices returns the services whose images may decide what a spec's image name means: those of
+// trustedUsers returns the services that have a spec's image name, and may decide what it means: those of
 // its project if that is isolated, and then those that are in no isolated project.
-func trustedServices(v *fsm.State, spec appspec.Spec) []fsm.Service {
-	services := slices.DeleteFunc(slices.Clone(v.Services), func(sv fsm.Service) bool { return v.IsIsolated(sv.Spec.Project) })
-	if v.IsIsolated(spec.Project) {
-		return append(v.ProjectServices(spec.Project), services...)
+func trustedUsers(v *fsm.State, spec appspec.Spec) []*fsm.Service {
+	var own, open []*fsm.Service
+	for i := range v.Services {
+		sv := &v.Services[i]
+		if n := len(sv.Revisions); n == 0 || sv.Revisions[n-1].Spec.Image != spec.Image { // Newest would copy it
+			continue
+		}
+
+		if !v.IsIsolated(sv.Spec.Project) {
+			open = append(open, sv)
+		} else if sv.Spec.Project == spec.Project {
+			own = append(own, sv)
+		}
 	}
-	return services
+	return append(own, open...)
 }
 
 // previousDigest returns the digest that a spec's image name has in its service, or else in a trusted one.
 func previousDigest(v *fsm.State, spec appspec.Spec) (digest string) {
+	own, _ := v.Service(spec.Name)
+	if r := own.Newest(); own.Spec.Project == spec.Project && r.Spec.Image == spec.Image && r.Digest != "" {
+		return r.Digest // without a look at the other services
+	}
+
 	inProject := false
-	for _, sv := range trustedServices(v, spec) {
+	for _, sv := range trustedUsers(v, spec) {
 		switch r := sv.Newest(); {
-		case r.Spec.Image != spec.Image || r.Digest == "":
+		case r.Digest == "":
 		case sv.Name == spec.Name:
 			return r.Digest
 		case !inProject:
@@ -308,33 +352,50 @@ func (s *Service) resolveDigest(ctx context.Context, v *fsm.State, spec appspec.
 			api.ErrBadRequest, name.Registry, s.node)
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
-	defer cancel()
-
-	var requested, authenticated bool
-	err = s.credentials.WithAuth(ctx, name, func(auth string) (err error) {
-		requested, authenticated = true, auth != ""
-		digest, err = s.docker.Resolve(ctx, spec.Image, auth)
-		return registry.ExplainError(name.Registry, err)
+	tag := shareRegistryQuery(ctx, s.lookups, "resolve "+spec.Image, func() tagLookup {
+		return s.lookUpTag(ctx, spec.Image, name)
 	})
+	err = tag.err
 
-	unreadable := !requested && ctx.Err() == nil
+	unreadable := !tag.requested && !tag.timedOut
 	refused := unreadable || errors.Is(err, registry.ErrUnauthorized) || errors.Is(err, registry.ErrDenied)
 	switch {
 	case err == nil:
-		return digest, nil
+		return tag.digest, nil
 	case spec.Pull == appspec.PullAlways:
 		return "", fmt.Errorf("%w: %w; or set 'pull: missing' to continue with the image that the cluster has", api.ErrBadRequest, err)
 	// For an image that is new to the cluster, a refusal may only mean that the registry does not
 	// have it. Unless a password was rejected, the plan goes on and offers a push.
-	case refused && known != "", authenticated && errors.Is(err, registry.ErrUnauthorized):
+	case refused && known != "", tag.authenticated && errors.Is(err, registry.ErrUnauthorized):
 		return "", fmt.Errorf("%w: %w %s: %w", api.ErrBadRequest, api.ErrRegistryAccess, spec.Image, err)
 	case known != "":
 		result.Note = fmt.Sprintf("%v; %s keeps its previous digest", err, spec.Image)
-		result.Unchecked, result.RegistryDown = usesImageName(v, spec), ctx.Err() == nil
+		result.Unchecked, result.RegistryDown = usesImageName(v, spec), !tag.timedOut
 		return known, nil
 	}
 
 	result.Note = err.Error()
 	return "", nil
+}
+
+// tagLookup is how the query of a registry for an image name has ended.
+type tagLookup struct {
+	digest        string
+	err           error
+	requested     bool // the credentials could be read
+	authenticated bool
+	timedOut      bool
+}
+
+func (s *Service) lookUpTag(ctx context.Context, image string, name registry.Name) (tag tagLookup) {
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
+	defer cancel()
+
+	tag.err = s.credentials.WithAuth(ctx, name, func(auth string) (err error) {
+		tag.requested, tag.authenticated = true, auth != ""
+		tag.digest, err = s.docker.Resolve(ctx, image, auth)
+		return registry.ExplainError(name.Registry, err)
+	})
+	tag.timedOut = ctx.Err() != nil
+	return tag
 }

@@ -38,6 +38,7 @@ type Service struct {
 	state         func() *fsm.State
 	clusterKey    func() []byte
 	peers         *cluster.Peers
+	lookups       *sharedLookups
 	log           *slog.Logger
 }
 
@@ -57,6 +58,7 @@ func New(life context.Context, c Config) *Service {
 	s := &Service{
 		node: m.Views.Self, useRegistries: c.UseRegistries, state: m.Views.Committed, clusterKey: m.Auth.ClusterKey, peers: m.Peers, log: c.Logger,
 	}
+	s.lookups = &sharedLookups{}
 	s.credentials = registry.NewKeychain(s.registryPassword)
 
 	cfg := imagestore.Config{

@@ -21,6 +21,23 @@ func PlacementWarnings(v *fsm.State, spec appspec.Spec, unplaced map[string]fsm.
 	return nil
 }
 
+// MayNeedPlacement reports whether the scheduler may have to find a node for a container of a service.
+func MayNeedPlacement(v *fsm.State, service string) bool {
+	sv, _ := v.Service(service)
+	if sv.Stopped {
+		return false
+	}
+
+	placed := len(sv.FinishedContainers())
+	for _, row := range v.Rows(service) {
+		if row.Build != sv.Newest().Build || row.Desired != fsm.Running {
+			return true
+		}
+		placed++
+	}
+	return placed < max(sv.Decision.Desired, sv.Spec.Scale.Min, sv.Manual) || sv.NeedsBeforeTask()
+}
+
 // MountWarnings names the mounts of a spec that no node allows. allowed has the sources by node.
 func MountWarnings(spec appspec.Spec, allowed map[string][]string) (out []string) {
 	sources := slices.Concat(slices.Collect(maps.Values(allowed))...)

@@ -39,6 +39,10 @@ func shortImageID(id string) string {
 // Diff lists the keys that differ between two specs, sorted. Environment values and file contents
 // are redacted, because they may be secret.
 func Diff(a, b appspec.Spec) []Change {
+	if appspec.SameSpec(a, b) { // which is much cheaper to find out
+		return []Change{}
+	}
+
 	before, after := flattenSpec(a), flattenSpec(b)
 	out := []Change{}
 	for k, from := range before {

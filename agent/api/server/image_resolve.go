@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -23,6 +24,19 @@ type ImageResolver interface {
 	Image(ctx context.Context, s appspec.Spec, digest string) (api.ResolvedImage, error)
 	// Login verifies registry credentials and seals the password.
 	Login(ctx context.Context, host, user, password string) (fsm.PutRegistry, error)
+}
+
+// withImageLookups lets a request share the queries about images with the caller's other requests of that command.
+func (s *Server) withImageLookups(r *http.Request) *http.Request {
+	query := r.URL.Query()
+	id := query.Get("lookup_id")
+	if id == "" {
+		return r
+	}
+
+	round, _ := strconv.Atoi(query.Get("lookup_round")) // 0 shares less
+	lookups := api.ImageLookups{ID: fmt.Sprintf("%q %.64s", s.callerName(r), id), Round: round}
+	return r.WithContext(api.WithImageLookups(r.Context(), lookups))
 }
 
 // resolveImage resolves the image of a plan or an apply. An empty result keeps the service's image.

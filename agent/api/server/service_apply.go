@@ -47,7 +47,7 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) {
 	var image api.ResolvedImage
 	var imageVolumes, warnings []string
 	if err == nil {
-		image, imageVolumes, warnings, err = s.planImage(r, &spec)
+		image, imageVolumes, warnings, err = s.planImage(s.withImageLookups(r), &spec)
 	}
 	if err != nil {
 		writeError(w, err)
@@ -92,7 +92,7 @@ func (s *Server) apply(w http.ResponseWriter, r *http.Request) {
 		err = s.checkDependencies(r, spec)
 	}
 	if err == nil {
-		image, err = s.resolveImage(r, &spec)
+		image, err = s.resolveImage(s.withImageLookups(r), &spec)
 	}
 	if err == nil {
 		err = s.checkImageKnown(spec, image)
@@ -205,7 +205,16 @@ func (s *Server) dryRun(ctx context.Context, v *fsm.State, c fsm.PutService) err
 		return err
 	}
 	_, err := plan.Try(v, c)
-	return cmp.Or(s.wholeView().CheckLimits(c), err) // a scoped user's view lacks the other projects
+	return cmp.Or(s.checkUntriedLimits(c), err)
+}
+
+// checkUntriedLimits finds the limits that commands exceed although a trial on the caller's view does not show it.
+// A scoped user's view lacks the other projects, and below fsm.DeploymentLevel the state refuses nothing for a limit.
+func (s *Server) checkUntriedLimits(commands ...fsm.Command) error {
+	if s.scope == nil && s.view().AtLevel() >= fsm.DeploymentLevel {
+		return nil
+	}
+	return s.wholeView().CheckLimits(commands...)
 }
 
 // checkDependencies refuses a spec that would wait forever. A snapshot is restored as it is.
@@ -217,7 +226,12 @@ func (s *Server) checkDependencies(r *http.Request, spec appspec.Spec) error {
 }
 
 func (s *Server) placementWarnings(ctx context.Context, v *fsm.State, spec appspec.Spec) []string {
-	out := plan.PlacementWarnings(v, spec, s.unplacedRows(plan.StateWithSpec(v, spec)))
+	var unplaced map[string]fsm.Container
+	if after := plan.StateWithSpec(v, spec); plan.MayNeedPlacement(after, spec.Name) {
+		unplaced = s.unplacedRows(after) // this schedules all services
+	}
+
+	out := plan.PlacementWarnings(v, spec, unplaced)
 	if len(spec.Mounts) == 0 || s.backend.Mounts == nil {
 		return out
 	}

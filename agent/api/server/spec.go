@@ -162,7 +162,7 @@ func (s *Server) checkTogether(w http.ResponseWriter, r *http.Request, list spec
 	if r.URL.Query().Get("calls") == "1" {
 		result.CutCalls = s.cutCalls(r, before, after)
 	}
-	reply(w, result, s.wholeView().CheckLimits(commands...))
+	reply(w, result, s.checkUntriedLimits(commands...))
 }
 
 // maxCheckedVolumes limits the volumes in a scoped user's check, because each is compared with all others.

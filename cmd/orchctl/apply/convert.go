@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"orch/agent/api"
 	"orch/agent/api/specfile"
@@ -142,20 +143,31 @@ func readComposeCluster(ctx context.Context, c *api.Client, services []appspec.S
 	cluster := compose.Cluster{Level: owners.Level, Running: map[string]appspec.Spec{},
 		RootOwner: owners.Root, PortOwners: owners.Ports, HasCertificates: owners.HTTPS,
 		Volumes: slices.Collect(maps.Keys(owners.Volumes))}
-	for i, named := range resolveNames(specFile{specs: services}, owners, adopt).specs {
-		if _, exists := owners.Services[named.Name]; !exists {
-			continue
+
+	var mu sync.Mutex
+	named := resolveNames(specFile{specs: services}, owners, adopt).specs
+	err = requestEach(c, len(named), func(i int) error {
+		name := named[i].Name
+		if _, exists := owners.Services[name]; !exists {
+			return nil
 		}
 
-		spec, err := c.Spec(ctx, named.Name, 0)
-		switch {
-		case errors.Is(err, fsm.ErrNoSuchService): // deleted in the meantime
-		case err != nil:
-			return compose.Cluster{}, fmt.Errorf("service %s: %w", named.Name, err)
-		default:
-			spec.DefaultsLevel = owners.DefaultsLevels[named.Name]
-			cluster.Running[services[i].Name] = spec
+		spec, err := c.Spec(ctx, name, 0)
+		if errors.Is(err, fsm.ErrNoSuchService) { // deleted in the meantime
+			return nil
 		}
+		if err != nil {
+			return fmt.Errorf("service %s: %w", name, err)
+		}
+
+		mu.Lock()
+		defer mu.Unlock()
+		spec.DefaultsLevel = owners.DefaultsLevels[name]
+		cluster.Running[services[i].Name] = spec
+		return nil
+	})
+	if err != nil {
+		return compose.Cluster{}, err
 	}
 
 	return cluster, nil
@@ -259,6 +271,11 @@ func orderByDependencies(specs []appspec.Spec) ([]appspec.Spec, error) {
 
 // orderByNeeds also puts each service after those that more has for it.
 func orderByNeeds(specs []appspec.Spec, more map[string][]string) (ordered []appspec.Spec, err error) {
+	indexOf := map[string]int{}
+	for i := range slices.Backward(specs) {
+		indexOf[specs[i].Name] = i
+	}
+
 	done := make([]bool, len(specs))
 	var visit func(i int, path []string) error
 	visit = func(i int, path []string) error {
@@ -273,7 +290,7 @@ func orderByNeeds(specs []appspec.Spec, more map[string][]string) (ordered []app
 		}
 
 		for _, name := range append(slices.Sorted(maps.Keys(spec.DependsOn)), more[spec.Name]...) {
-			if j := slices.IndexFunc(specs, func(s appspec.Spec) bool { return s.Name == name }); j >= 0 {
+			if j, inFile := indexOf[name]; inFile {
 				if err := visit(j, append(path, spec.Name)); err != nil {
 					return err
 				}

@@ -120,7 +120,8 @@ func (a *applier) options(specs []appspec.Spec, i int) api.ApplyOptions {
 	scoped := a.projects.userIsScoped()
 	return api.ApplyOptions{Restart: a.restarts(specs[i].Name), Why: a.why, KeepProject: !a.clash.adopt,
 		OwnVolumes: strings.Join(own, ","), Share: a.share && !scoped, NoBuild: a.noBuild,
-		ImageKey: a.promotion.keys[specs[i].Image], OpenProject: !a.isIsolated(specs[i].Project)}
+		ImageKey: a.promotion.keys[specs[i].Image], OpenProject: !a.isIsolated(specs[i].Project),
+		Lookups: api.ImageLookups{ID: a.lookups.ID}}
 }
 
 func (a *applier) promptForClashChoice(question string) (clashChoice, error) {

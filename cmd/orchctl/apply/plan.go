@@ -101,8 +101,10 @@ func (a *applier) plan(file specFile, specs []appspec.Spec, volumes imageVolumes
 }
 
 func (a *applier) planSpecs(specs []appspec.Spec) ([]Result, error) {
+	a.lookups.Round++
 	plans := make([]Result, len(specs))
-	for i, s := range specs {
+	err := requestEach(a.client, len(specs), func(i int) error {
+		s := specs[i]
 		p, err := a.planInFile(specs, i)
 		if errors.Is(err, fsm.ErrRouteTaken) && len(specs) > 1 {
 			err = fmt.Errorf("%w; if another service in this file gives it up, apply that service on its own first", err)
@@ -112,19 +114,46 @@ func (a *applier) planSpecs(specs []appspec.Spec) ([]Result, error) {
 				"'orchctl env cp OLD %s', and remove it with 'orchctl service rm OLD'", err, s.NameInFile())
 		}
 		if err != nil {
-			return nil, fmt.Errorf("service %s: %w", s.Name, err)
+			return fmt.Errorf("service %s: %w", s.Name, err)
 		}
+
 		plans[i].Plan, plans[i].plannedImage = p.Plan, p.PlannedImage
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
 
-	involvesSeveralServices := len(specs) > 1 || (len(specs) == 1 && len(specs[0].DependsOn) > 0)
+	checked := specsToCheck(specs, plans)
+	involvesSeveralServices := len(checked) > 1 || (len(checked) == 1 && len(checked[0].DependsOn) > 0)
 	if involvesSeveralServices {
 		ctx, cancel := a.requestContext()
 		defer cancel()
-		return plans, a.client.CheckTogether(ctx, specs)
+		return plans, a.client.CheckTogether(ctx, checked)
 	}
 
 	return plans, nil
+}
+
+// specsToCheck returns the specs that have to be tried together. An unchanged one conflicts with nothing, but may wait
+// for a service that is gone, or that no longer completes.
+func specsToCheck(specs []appspec.Spec, plans []Result) (checked []appspec.Spec) {
+	inFile := map[string]bool{}
+	for i := range specs {
+		inFile[specs[i].Name] = true
+	}
+
+	for i, spec := range specs {
+		mayWaitInVain := false
+		for name := range spec.DependsOn {
+			condition, _ := spec.DependencyOn(name)
+			mayWaitInVain = mayWaitInVain || !inFile[name] || condition == appspec.ConditionCompleted
+		}
+		if !plans[i].Idle() || mayWaitInVain {
+			checked = append(checked, spec)
+		}
+	}
+	return checked
 }
 
 // planInFile plans the i-th service of a file. It may take port 80 from an earlier one that gives
@@ -133,6 +162,7 @@ func (a *applier) planInFile(specs []appspec.Spec, i int) (api.PlanWithImage, er
 	ctx, cancel := a.requestContext()
 	defer cancel()
 	o := a.options(specs, i)
+	o.Lookups = a.lookups
 	p, err := a.client.PlanWithImage(ctx, specs[i], o)
 	if errors.Is(err, fsm.ErrRouteTaken) && i > 0 && servesPort80(specs[i]) && a.client.CheckTogether(ctx, specs) == nil {
 		o.RoutesFreed = true
@@ -184,7 +214,7 @@ func (a *applier) planBackupsTogether(specs []appspec.Spec, plans []Result) erro
 	ctx, cancel := a.requestContext()
 	defer cancel()
 
-	losses, err := a.client.BackupLosses(ctx, specs, removed)
+	losses, err := a.client.BackupLosses(ctx, specsToCheck(specs, plans), removed)
 	plans[first].BackupLosses = losses
 	return err
 }

@@ -3,6 +3,7 @@ package apply
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"errors"
 	"time"
 
@@ -54,6 +55,8 @@ type applier struct {
 	projects   projectState
 	locks      *projectLocks   // set by lock
 	outside    outsideServices // set by check
+	// lookups gets its ID from run, and a new round from each planSpecs.
+	lookups api.ImageLookups
 	// deployments has one entry for each project. It is set by planDeployments.
 	deployments []*deployment
 	// otherTarget is nil for a plain apply; see target.
@@ -75,6 +78,7 @@ type applier struct {
 // run carries out the steps of an apply: lock, convert, check, build, plan, confirm, checkpoint, apply
 // and wait. The target has those that differ in a preview or a rehearsal.
 func (a *applier) run(input compose.Input) (err error) {
+	a.lookups.ID = rand.Text()
 	if !a.dry {
 		a.Requests.RideOutElections(a.ctx)
 	}

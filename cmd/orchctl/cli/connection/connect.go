@@ -211,13 +211,14 @@ func (b *Bundle) Client(addr string) (*api.Client, error) {
 	var live pki.Live
 	live.Set(creds)
 
-	config, idle := live.Client("", nil), time.Second
+	config := live.Client("", nil)
 	config.NextProtos = []string{api.PublicProtocol} // the API port ignores it
-	if len(b.SSH) > 0 {
-		idle = sshIdleTimeout
+	transport := &http.Transport{IdleConnTimeout: time.Second, MaxIdleConnsPerHost: api.MaxParallelRequests}
+	if len(b.SSH) > 0 { // each connection is a login, which may prompt
+		transport = &http.Transport{IdleConnTimeout: sshIdleTimeout}
 	}
 
-	return api.NewClient(addr, &http.Transport{IdleConnTimeout: idle, DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
+	transport.DialContext = func(ctx context.Context, _, addr string) (net.Conn, error) {
 		c, err := b.dial(ctx, addr, config)
 		if errors.Is(err, pki.ErrUntrusted) {
 			err = fmt.Errorf("%w (if the cluster CA was rotated, ask an admin for a new bundle: 'orchctl grant %s --role %s')",
@@ -229,7 +230,8 @@ func (b *Bundle) Client(addr string) (*api.Client, error) {
 
 		b.dropOldCAs(creds, c.ConnectionState().PeerCertificates[0])
 		return c, nil
-	}}), nil
+	}
+	return api.NewClient(addr, transport), nil
 }
 
 // Reconnect replaces c with a client of a node that responds, unless the user chose the node.
