@@ -4,8 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"regexp"
 	"strings"
+
+	"orch/fsm/lazyregexp"
 )
 
 // CauseCode says what a reason, a note or a pending action is about. Programs decide by the code, and
@@ -124,7 +125,7 @@ const (
 )
 
 var (
-	nodeFaultRE = regexp.MustCompile(`^(port \d+ generation \d+: )?` +
+	nodeFaultRE = lazyregexp.New(`^(port \d+ generation \d+: )?` +
 		`(node \S+ (is down|has not started)|on \S+ the container engine)`)
 )
 

@@ -2,12 +2,12 @@ package fsm
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"orch/fsm/appspec"
+	"orch/fsm/lazyregexp"
 )
 
 // InitCluster is the first command of every log. It sets the cluster's ID and credentials.
@@ -260,7 +260,7 @@ func (SetPublicAPI) Kind() Kind { return KindSetPublicAPI }
 func (c SetPublicAPI) author() string { return c.By }
 
 // publicAPIHostRE matches a host name or an IP address, with a port.
-var publicAPIHostRE = regexp.MustCompile(`^(?:[a-z0-9][a-z0-9.-]{0,252}|\[[0-9a-f:.]{2,45}\]):([1-9][0-9]{0,4})$`)
+var publicAPIHostRE = lazyregexp.New(`^(?:[a-z0-9][a-z0-9.-]{0,252}|\[[0-9a-f:.]{2,45}\]):([1-9][0-9]{0,4})$`)
 
 func (c SetPublicAPI) validate() error {
 	if len(c.Hosts) > maxPublicAPIHosts {

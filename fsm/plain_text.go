@@ -1,13 +1,14 @@
 package fsm
 
 import (
-	"regexp"
 	"strings"
+
+	"orch/fsm/lazyregexp"
 )
 
 // terminalControlRE matches what a terminal would act on or not show, except for white space. An
 // escape sequence may be incomplete, because reasons are truncated.
-var terminalControlRE = regexp.MustCompile(`(?:\x1b\[|\x{9b})[0-?]*[ -/]*[@-~]?` + // CSI
+var terminalControlRE = lazyregexp.New(`(?:\x1b\[|\x{9b})[0-?]*[ -/]*[@-~]?` + // CSI
 	`|(?:\x1b[\]PX^_]|[\x{90}\x{98}\x{9d}-\x{9f}])[^\x07\x1b\x{9c}\n]*` + // OSC and other strings, up to their terminator
 	`|\x1b[ -/]*[0-~]?` + // other escape sequences
 	`|[\x00-\x08\x0e-\x1f\x7f-\x{9f}]` + // control characters
@@ -25,7 +26,7 @@ func PlainText(text string) string {
 	return cursorMovements.Replace(terminalControlRE.ReplaceAllString(text, ""))
 }
 
-var plainArgumentRE = regexp.MustCompile(`^\w[\w./:@+-]*$`)
+var plainArgumentRE = lazyregexp.New(`^\w[\w./:@+-]*$`)
 
 // CommandArgument returns a user's value for a command that orch advises, or the placeholder if a shell or
 // orchctl could take the value for anything but one argument. Quotes would not do, because messages put their

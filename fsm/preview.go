@@ -5,12 +5,12 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"orch/fsm/appspec"
+	"orch/fsm/lazyregexp"
 )
 
 // The defaults and limits of previews.
@@ -210,7 +210,7 @@ const (
 	maxPreviewDomain = 253 - maxLabelLength - 1
 )
 
-var previewNameRE = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]*[a-z0-9])?$`)
+var previewNameRE = lazyregexp.New(`^[a-z0-9]([a-z0-9-]*[a-z0-9])?$`)
 
 // IsProtected reports whether only some clients may reach the previews.
 func (s PreviewSettings) IsProtected() bool { return len(s.Allow)+len(s.BasicAuth) > 0 }

@@ -5,13 +5,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"reflect"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"unicode"
 
 	"orch/fsm/appspec"
+	"orch/fsm/lazyregexp"
 )
 
 // minRedactedLength is the length of the shortest value that is hidden. Shorter ones occur in any
@@ -25,31 +25,31 @@ const quotedValuePattern = `"((?:[^"\\]|\\.)*)"|'((?:[^'\\]|\\.)*)'`
 
 var (
 	// secretPartREs capture the parts of a secret that a program may print on their own.
-	secretPartREs = []*regexp.Regexp{
-		regexp.MustCompile(`://[^/\s:]*:([^/\s]+)@`),                             // the password of a URL
-		regexp.MustCompile(`://[^/\s:]*:([^@\s]+)@`),                             // the same, with an unescaped slash
-		regexp.MustCompile(`://([^/\s:@]{16,}):?@`),                              // a token in place of the user
-		regexp.MustCompile(`(?i)\b(?:bearer|basic|token|bot) +([\w.~+/=-]{8,})`), // the value of Authorization
-		regexp.MustCompile(`^[\w.-]+:([^/].*)@`),                                 // user:password@tcp(host)
-		regexp.MustCompile(`(?i)(?:password|pwd)\s*=\s*\{?([^;]*?)\}?;`),         // ADO.NET and ODBC allow spaces
-		regexp.MustCompile(`(?i)(?:pass(?:word|wd|phrase)?|pwd|secret|token|key|auth|sig(?:nature)?)["']?\s*[=:]\s*` +
+	secretPartREs = []*lazyregexp.Regexp{
+		lazyregexp.New(`://[^/\s:]*:([^/\s]+)@`),                             // the password of a URL
+		lazyregexp.New(`://[^/\s:]*:([^@\s]+)@`),                             // the same, with an unescaped slash
+		lazyregexp.New(`://([^/\s:@]{16,}):?@`),                              // a token in place of the user
+		lazyregexp.New(`(?i)\b(?:bearer|basic|token|bot) +([\w.~+/=-]{8,})`), // the value of Authorization
+		lazyregexp.New(`^[\w.-]+:([^/].*)@`),                                 // user:password@tcp(host)
+		lazyregexp.New(`(?i)(?:password|pwd)\s*=\s*\{?([^;]*?)\}?;`),         // ADO.NET and ODBC allow spaces
+		lazyregexp.New(`(?i)(?:pass(?:word|wd|phrase)?|pwd|secret|token|key|auth|sig(?:nature)?)["']?\s*[=:]\s*` +
 			`(?:` + quotedValuePattern + `|([^\s;&"']+))`),
 	}
 	// variableRE captures the value in a line of an env file.
-	variableRE      = regexp.MustCompile(`^(?:export\s+)?[\w.-]+\s*=\s*(?:` + quotedValuePattern + `|(.*?)(?:\s+#|$))`)
-	percentEscapeRE = regexp.MustCompile(`%[[:xdigit:]]{2}`)
+	variableRE      = lazyregexp.New(`^(?:export\s+)?[\w.-]+\s*=\s*(?:` + quotedValuePattern + `|(.*?)(?:\s+#|$))`)
+	percentEscapeRE = lazyregexp.New(`%[[:xdigit:]]{2}`)
 	// shortWordRE matches the values that are likely to be part of other words.
-	shortWordRE = regexp.MustCompile(`^[a-z]{1,7}$`)
+	shortWordRE = lazyregexp.New(`^[a-z]{1,7}$`)
 
 	// plainValueRE matches a number or a word. Longer ones, and those in mixed case, may be generated secrets.
-	plainValueRE = regexp.MustCompile(`^(?:-?\d{1,10}(?:\.\d{1,4})?|[A-Za-z][a-z]{0,11}|[A-Z]{1,12})$`)
+	plainValueRE = lazyregexp.New(`^(?:-?\d{1,10}(?:\.\d{1,4})?|[A-Za-z][a-z]{0,11}|[A-Z]{1,12})$`)
 	// sensitiveNameRE matches too many names rather than too few.
-	sensitiveNameRE = regexp.MustCompile(`(?i)pass|pw|secret|token|key|cred|auth|salt|pepper|seed|priv|sign|crypt|` +
+	sensitiveNameRE = lazyregexp.New(`(?i)pass|pw|secret|token|key|cred|auth|salt|pepper|seed|priv|sign|crypt|` +
 		`hash|hmac|jwt|cookie|licen[cs]e|phrase|bearer|otp|psk|` +
 		`pin(?:[^g]|$)|code|session|login|access|cv[vc]|[m2]fa|sig|recovery|(?:^|[^a-z])(?:sk|pat)s?(?:[^a-z]|$)`)
-	camelCaseRE = regexp.MustCompile(`([a-z])([A-Z])`)
+	camelCaseRE = lazyregexp.New(`([a-z])([A-Z])`)
 	// settingNameRE matches whole names, because an ending such as that of PATIENT_NAME says too little.
-	settingNameRE = regexp.MustCompile(`(?i)^(?:(?:\w+_|pg)?(?:port|host|env|timeout|workers|threads)|environment|` +
+	settingNameRE = lazyregexp.New(`(?i)^(?:(?:\w+_|pg)?(?:port|host|env|timeout|workers|threads)|environment|` +
 		`log_(?:level|format)|(?:db_|database_|postgres_|mysql_|pg)(?:name|db|database|driver|connection)|p?[ug]id)$`)
 )
 
@@ -134,7 +134,7 @@ func (forms secretForms) addValue(value string) {
 	}
 }
 
-func (forms secretForms) addParts(re *regexp.Regexp, line string) {
+func (forms secretForms) addParts(re *lazyregexp.Regexp, line string) {
 	for _, groups := range re.FindAllStringSubmatch(line, -1) {
 		part := strings.Join(groups[1:], "") // only one group matches
 		withoutBackslashes := strings.NewReplacer(`\\`, `\`, `\`, "").Replace(part)

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"orch/fsm/lazyregexp"
 )
 
 // LogQuery selects containers and the part of their output to return.
@@ -121,7 +123,7 @@ func (e LogEntry) Source() string {
 	return e.Service + "/" + cmp.Or(e.Job, strconv.Itoa(e.Number))
 }
 
-var logSourceRE = regexp.MustCompile(`^[a-z0-9][a-z0-9_.-]{0,127}(/[a-z0-9][a-z0-9_-]{0,127})?$`)
+var logSourceRE = lazyregexp.New(`^[a-z0-9][a-z0-9_.-]{0,127}(/[a-z0-9][a-z0-9_-]{0,127})?$`)
 
 // ValidLogSource reports whether a name has the form of an entry in LogSearch.Sources.
 func ValidLogSource(name string) bool { return logSourceRE.MatchString(name) }

@@ -10,6 +10,7 @@ import (
 
 	"orch/fsm"
 	"orch/fsm/appspec"
+	"orch/fsm/lazyregexp"
 )
 
 // Some texts in the state cannot change, because nodes of different releases must compute the same
@@ -19,22 +20,22 @@ import (
 // eventRewordings cover the texts that package fsm writes into events.
 var eventRewordings = []struct {
 	kind   string
-	stored *regexp.Regexp
+	stored *lazyregexp.Regexp
 	shown  string
 }{
-	{"acme", regexp.MustCompile(`^no server is asked for certificates any more$`), "ACME is disabled"},
-	{"acme", regexp.MustCompile(`^(\S+) is asked for certificates$`), "certificates are ordered from $1"},
-	{"ca-added", regexp.MustCompile(`^a new CA is trusted beside the old one:`), "a new CA is trusted in addition to the old one:"},
-	{"ca-dropped", regexp.MustCompile(`^the old CA is trusted no more:`), "the old CA is no longer trusted:"},
-	{"certificate", regexp.MustCompile(`^([^:]+): by (.*), until `), "$1: issued by $2, valid until "},
-	{"level-raised", regexp.MustCompile(`^every node knows level `), "every node supports state level "},
-	{"scale-by-hand", regexp.MustCompile(`^1 containers$`), "1 container"},
-	{"stopped", regexp.MustCompile(`^it had ended before$`), "it had already exited"},
-	{"token-made", regexp.MustCompile(`^for 1 nodes,`), "for 1 node,"},
-	{"volume-abandoned", regexp.MustCompile(`^(\S+) continues with what this node has`), "$1 now uses this node's directory"},
-	{"volume-abandoned", regexp.MustCompile(` were abandoned$`), " was abandoned"},
+	{"acme", lazyregexp.New(`^no server is asked for certificates any more$`), "ACME is disabled"},
+	{"acme", lazyregexp.New(`^(\S+) is asked for certificates$`), "certificates are ordered from $1"},
+	{"ca-added", lazyregexp.New(`^a new CA is trusted beside the old one:`), "a new CA is trusted in addition to the old one:"},
+	{"ca-dropped", lazyregexp.New(`^the old CA is trusted no more:`), "the old CA is no longer trusted:"},
+	{"certificate", lazyregexp.New(`^([^:]+): by (.*), until `), "$1: issued by $2, valid until "},
+	{"level-raised", lazyregexp.New(`^every node knows level `), "every node supports state level "},
+	{"scale-by-hand", lazyregexp.New(`^1 containers$`), "1 container"},
+	{"stopped", lazyregexp.New(`^it had ended before$`), "it had already exited"},
+	{"token-made", lazyregexp.New(`^for 1 nodes,`), "for 1 node,"},
+	{"volume-abandoned", lazyregexp.New(`^(\S+) continues with what this node has`), "$1 now uses this node's directory"},
+	{"volume-abandoned", lazyregexp.New(` were abandoned$`), " was abandoned"},
 	{"pausing", abandonedReason, "$1 was abandoned"},
-	{"volume-adopted", regexp.MustCompile(`: its data are on this node$`), ": its data is on this node"},
+	{"volume-adopted", lazyregexp.New(`: its data are on this node$`), ": its data is on this node"},
 	{"service-added", anyHostSuffix, "; serves any host"},
 	{"service-changed", anyHostSuffix, "; serves any host"},
 	{"rolled-back", anyHostSuffix, "; serves any host"},
@@ -49,11 +50,11 @@ const rowReasonStart = `(?:^|^port \d+ generation \d+: |` +
 	`was not healthy within \S+: |keeps crashing: |is healthy by then \(|to become healthy \()`
 
 var (
-	anyHostSuffix   = regexp.MustCompile(`; answers to every name$`)
-	hostsSuffix     = regexp.MustCompile(`; answers to ([^;]*)$`)
-	cannotRunReason = regexp.MustCompile(`(` + rowReasonStart + `)` + regexp.QuoteMeta(fsm.ReasonCannotRun))
-	noEngineReason  = regexp.MustCompile(`(` + rowReasonStart + `(?:on \S+ )?)` + regexp.QuoteMeta(fsm.ReasonNoEngine))
-	abandonedReason = regexp.MustCompile(`(` + rowReasonStart + `the data of volume \S+) were abandoned`)
+	anyHostSuffix   = lazyregexp.New(`; answers to every name$`)
+	hostsSuffix     = lazyregexp.New(`; answers to ([^;]*)$`)
+	cannotRunReason = lazyregexp.New(`(` + rowReasonStart + `)` + regexp.QuoteMeta(fsm.ReasonCannotRun))
+	noEngineReason  = lazyregexp.New(`(` + rowReasonStart + `(?:on \S+ )?)` + regexp.QuoteMeta(fsm.ReasonNoEngine))
+	abandonedReason = lazyregexp.New(`(` + rowReasonStart + `the data of volume \S+) were abandoned`)
 )
 
 // clusterAuthor is the author of an automatic rollback.
@@ -68,7 +69,7 @@ func DisplayRowReason(reason string) string {
 }
 
 // backOffDetails matches what the leader appends to the reason of a row in backoff.
-var backOffDetails = regexp.MustCompile(fsm.ReasonBackOff + `\d+, next in [\w.]+`)
+var backOffDetails = lazyregexp.New(fsm.ReasonBackOff + `\d+, next in [\w.]+`)
 
 // withCountdown replaces the whole delay of a backoff, which the state has, with what is left of it (ms).
 func withCountdown(reason string, left int64) string {
@@ -142,7 +143,7 @@ func DisplayStatus(s Status) Status {
 
 // reasonFieldRE matches the names of the fields that may quote a container. Others, such as the
 // values of a spec and the text of a crash log, must stay as they are.
-var reasonFieldRE = regexp.MustCompile(`(Reason|Error|Failure|Message|Why|How|Meaning|Waiting|Blocked|Pending|Warnings?|Notes?)$`)
+var reasonFieldRE = lazyregexp.New(`(Reason|Error|Failure|Message|Why|How|Meaning|Waiting|Blocked|Pending|Warnings?|Notes?)$`)
 
 // cleanReasons turns the reasons in a decoded response into plain text. Earlier releases stored them
 // with their escape sequences.

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"runtime"
+	"runtime/debug"
 	"syscall"
 
 	"orch/cmd/orchctl/cli"
@@ -18,7 +20,17 @@ import (
 // version is set at build time (-ldflags -X).
 var version string
 
+// firstGCPercent puts off the first garbage collection until the heap has 32 MiB, which most commands never reach.
+const firstGCPercent = 800
+
+// delayFirstGC saves the collections of a tiny heap. A large command goes on with the usual setting.
+func delayFirstGC() {
+	usual := debug.SetGCPercent(firstGCPercent)
+	runtime.AddCleanup(new([64]byte), func(percent int) { debug.SetGCPercent(percent) }, usual)
+}
+
 func main() {
+	delayFirstGC()
 	signaled, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
 	// A request fails with the cause of its context, which must not look like a node that does not respond.

@@ -4,10 +4,11 @@ import (
 	"fmt"
 	"maps"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"orch/fsm/lazyregexp"
 )
 
 // DefaultCapabilities are the capabilities that Docker grants by default. A spec cannot request
@@ -47,7 +48,7 @@ const (
 	ReservedLabelPrefix = "orch."
 )
 
-var signalRE = regexp.MustCompile(`^(SIG[A-Z][A-Z0-9+-]{1,10}|[1-9][0-9]?)$`)
+var signalRE = lazyregexp.New(`^(SIG[A-Z][A-Z0-9+-]{1,10}|[1-9][0-9]?)$`)
 
 // checkContainerSettings validates the entrypoint, working directory, stop signal, tmpfs,
 // capabilities and labels.
@@ -128,8 +129,8 @@ const (
 const accountPattern = `([0-9]{1,7}|[A-Za-z_][A-Za-z0-9_.-]{0,62}\$?)`
 
 var (
-	accountRE  = regexp.MustCompile(`^(` + accountPattern + `(:` + accountPattern + `)?)?$`)
-	hostnameRE = regexp.MustCompile(`^([A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?)?$`)
+	accountRE  = lazyregexp.New(`^(` + accountPattern + `(:` + accountPattern + `)?)?$`)
+	hostnameRE = lazyregexp.New(`^([A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?)?$`)
 )
 
 func (s Spec) checkContainerOptions(check func(ok bool, key string, value any, want string)) {
@@ -180,15 +181,15 @@ var safeSysctls = []string{
 }
 
 var (
-	groupRE       = regexp.MustCompile(`^` + accountPattern + `$`)
-	domainRE      = regexp.MustCompile(`^[A-Za-z0-9_.][A-Za-z0-9_.-]{0,252}$`)
-	sysctlValueRE = regexp.MustCompile(`^[0-9][0-9 \t,-]{0,199}$`)
+	groupRE       = lazyregexp.New(`^` + accountPattern + `$`)
+	domainRE      = lazyregexp.New(`^[A-Za-z0-9_.][A-Za-z0-9_.-]{0,252}$`)
+	sysctlValueRE = lazyregexp.New(`^[0-9][0-9 \t,-]{0,199}$`)
 	// hostAddressRE checks only the characters of an IPv6 address, and leaves the rest to Docker.
-	hostAddressRE = regexp.MustCompile(`^((25[0-5]|(2[0-4]|1\d|[1-9]?)\d)(\.(25[0-5]|(2[0-4]|1\d|[1-9]?)\d)){3}|` +
+	hostAddressRE = lazyregexp.New(`^((25[0-5]|(2[0-4]|1\d|[1-9]?)\d)(\.(25[0-5]|(2[0-4]|1\d|[1-9]?)\d)){3}|` +
 		`([0-9A-Fa-f]{0,4}:){2,8}[0-9A-Fa-f.]{0,15})$`)
 	// tmpfsOptionRE leaves out the options that Docker accepts to make a bind mount or to change
 	// mount propagation.
-	tmpfsOptionRE = regexp.MustCompile(`^(defaults|rw|ro|(no)?(exec|suid|dev|atime|diratime|relatime|strictatime)|a?sync|` +
+	tmpfsOptionRE = lazyregexp.New(`^(defaults|rw|ro|(no)?(exec|suid|dev|atime|diratime|relatime|strictatime)|a?sync|` +
 		`size=[0-9]{1,19}[kKmMgG%]?|mode=[0-7]{1,5}|[ug]id=[0-9]{1,10}|nr_(inodes|blocks)=[0-9]{1,19}[kKmMgG]?)$`)
 )
 

@@ -3,15 +3,16 @@ package appspec
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"unicode"
+
+	"orch/fsm/lazyregexp"
 )
 
 // plainEnvNameRE matches the variable names that were valid below ComposeLevel.
-var plainEnvNameRE = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_.-]*$`)
+var plainEnvNameRE = lazyregexp.New(`^[A-Za-z_][A-Za-z0-9_.-]*$`)
 
 // validEnvName accepts what Docker does, such as Logging:Level or 2FA, except control characters.
 func validEnvName(name string) bool {
@@ -79,9 +80,9 @@ func (s Spec) envSetValues() map[string]SetVariable {
 const RestoreTimePlaceholder = "{time}"
 
 var (
-	attachmentNameRE = regexp.MustCompile(`^[\w.-]{1,63}$`)
+	attachmentNameRE = lazyregexp.New(`^[\w.-]{1,63}$`)
 	// Nodes of level 19 print a hint, so it has nothing that a shell or a terminal would act on.
-	restoreHintRE = regexp.MustCompile(`^orchctl[ ][\w .:=-]{0,128}\{time\}[\w .:=-]{0,32}$`)
+	restoreHintRE = lazyregexp.New(`^orchctl[ ][\w .:=-]{0,128}\{time\}[\w .:=-]{0,32}$`)
 )
 
 // Attachment says that a variable is the URL of a database whose data are in none of the project's volumes.

@@ -3,10 +3,11 @@ package appspec
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"time"
+
+	"orch/fsm/lazyregexp"
 )
 
 const maxJobs = 20 // per service
@@ -32,7 +33,7 @@ func (j Job) ScheduleKey() string {
 	return j.Schedule + " " + j.Zone()
 }
 
-var jobNameRE = regexp.MustCompile(`^[a-z][a-z0-9_-]{0,30}$`)
+var jobNameRE = lazyregexp.New(`^[a-z][a-z0-9_-]{0,30}$`)
 
 func (s Spec) checkJobs(check func(ok bool, key string, value any, want string)) {
 	if len(s.Jobs) > maxJobs {

@@ -4,13 +4,14 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/adhocore/gronx"
+
+	"orch/fsm/lazyregexp"
 )
 
 // Only proposers use this file. Applying a command never depends on zone data, which differ between
@@ -20,15 +21,15 @@ import (
 type cronField struct {
 	name      string
 	low, high int
-	item      *regexp.Regexp
+	item      *lazyregexp.Regexp
 	// at returns a time at which the field has value v.
 	at func(v int) time.Time
 }
 
 // cronItem matches one item of a field's list. gronx alone would accept 1-2-3, or MON as a minute.
-func cronItem(names string) *regexp.Regexp {
+func cronItem(names string) *lazyregexp.Regexp {
 	value := `(?:\d{1,2}` + names + `)`
-	return regexp.MustCompile(`(?i)^(?:\*|` + value + `(?:-` + value + `)?)(?:/(\d{1,2}))?$`)
+	return lazyregexp.New(`(?i)^(?:\*|` + value + `(?:-` + value + `)?)(?:/(\d{1,2}))?$`)
 }
 
 func dateIn2000(month, day, hour, minute int) time.Time {
@@ -45,7 +46,7 @@ var (
 	}
 	cronMacros = []string{"@hourly", "@daily", "@weekly", "@monthly", "@yearly", "@annually"}
 	// zoneRE excludes the files that only some machines have, such as localtime and posix/….
-	zoneRE = regexp.MustCompile(`^[A-Z][A-Za-z0-9_+/-]{0,63}$`)
+	zoneRE = lazyregexp.New(`^[A-Z][A-Za-z0-9_+/-]{0,63}$`)
 )
 
 const (

@@ -3,9 +3,10 @@ package appspec
 import (
 	"fmt"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
+
+	"orch/fsm/lazyregexp"
 )
 
 // Mount is a bind mount of a host directory or file, which the node must allow. It is read-only
@@ -60,7 +61,7 @@ type Bundle struct {
 
 const maxBundles = 64
 
-var bundleDigestRE = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
+var bundleDigestRE = lazyregexp.New(`^sha256:[0-9a-f]{64}$`)
 
 // IsBundleDigest reports whether digest is well-formed, and thus safe as a file name.
 func IsBundleDigest(digest string) bool { return bundleDigestRE.MatchString(digest) }

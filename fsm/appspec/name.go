@@ -2,13 +2,14 @@ package appspec
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"orch/fsm/lazyregexp"
 )
 
-var nameRE = regexp.MustCompile(`^[a-z][a-z0-9-]{0,30}$`)
+var nameRE = lazyregexp.New(`^[a-z][a-z0-9-]{0,30}$`)
 
 // ValidName reports whether a service or a volume may have the name.
 func ValidName(name string) bool { return nameRE.MatchString(name) }
@@ -18,7 +19,7 @@ const (
 	maxDNSLabel = 63
 )
 
-var aliasRE = regexp.MustCompile(`^[a-z0-9_]([a-z0-9._-]{0,251}[a-z0-9_])?$`)
+var aliasRE = lazyregexp.New(`^[a-z0-9_]([a-z0-9._-]{0,251}[a-z0-9_])?$`)
 
 // ValidAlias reports whether a name has the form of a service's name or alias.
 func ValidAlias(name string) bool { return aliasRE.MatchString(name) }
@@ -60,8 +61,8 @@ func (s Spec) ResolvesOtherProjectsByDNS() bool {
 }
 
 var (
-	labelRE = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._/-]{0,61}[A-Za-z0-9])?$`)
-	valueRE = regexp.MustCompile(`^([A-Za-z0-9]([A-Za-z0-9._/-]{0,61}[A-Za-z0-9])?)?$`)
+	labelRE = lazyregexp.New(`^[A-Za-z0-9]([A-Za-z0-9._/-]{0,61}[A-Za-z0-9])?$`)
+	valueRE = lazyregexp.New(`^([A-Za-z0-9]([A-Za-z0-9._/-]{0,61}[A-Za-z0-9])?)?$`)
 )
 
 // ValidLabel reports whether k=v is a valid node label.

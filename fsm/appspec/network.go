@@ -2,9 +2,10 @@ package appspec
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
+
+	"orch/fsm/lazyregexp"
 )
 
 // Network is a network of an isolated project. Its services may call each other; see fsm.State.MayCall.
@@ -29,7 +30,7 @@ const (
 	minMTU, maxMTU = 68, 65535
 )
 
-var networkNameRE = regexp.MustCompile(`^[A-Za-z0-9._-]{1,128}$`)
+var networkNameRE = lazyregexp.New(`^[A-Za-z0-9._-]{1,128}$`)
 
 // ExpectedNetworkName describes a valid name of a network.
 const ExpectedNetworkName = "a name of up to 128 letters, digits, dots, dashes and underscores, such as backend"

@@ -3,13 +3,14 @@ package appspec
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"orch/fsm/lazyregexp"
 )
 
-var projectRE = regexp.MustCompile(`^[a-z0-9][a-z0-9_-]{0,62}$`)
+var projectRE = lazyregexp.New(`^[a-z0-9][a-z0-9_-]{0,62}$`)
 
 // ValidProjectName reports whether a project may have the name.
 func ValidProjectName(name string) bool { return projectRE.MatchString(name) }

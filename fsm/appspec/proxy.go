@@ -4,11 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"orch/fsm/lazyregexp"
 )
 
 const (
@@ -30,11 +31,11 @@ const (
 )
 
 var (
-	basicAuthUserRE = regexp.MustCompile(`^[^:\p{Cc}]{1,64}$`)
-	bcryptHashRE    = regexp.MustCompile(`^\$2[aby]\$([0-9]{2})\$[./A-Za-z0-9]{53}$`)
-	otherHashRE     = regexp.MustCompile(`^(\$(apr1|1|2x?|5|6|y|argon2id?)\$|\{S?SHA\})`)
+	basicAuthUserRE = lazyregexp.New(`^[^:\p{Cc}]{1,64}$`)
+	bcryptHashRE    = lazyregexp.New(`^\$2[aby]\$([0-9]{2})\$[./A-Za-z0-9]{53}$`)
+	otherHashRE     = lazyregexp.New(`^(\$(apr1|1|2x?|5|6|y|argon2id?)\$|\{S?SHA\})`)
 	// sealedValueRE matches what 'orchctl get' prints. The node that receives it checks the seal.
-	sealedValueRE = regexp.MustCompile(`^sealed:([0-9a-f]{2})+$`)
+	sealedValueRE = lazyregexp.New(`^sealed:([0-9a-f]{2})+$`)
 )
 
 // RateLimit limits the requests of each client on each node.
@@ -258,9 +259,9 @@ const (
 )
 
 // redirectTargetRE matches a redirect target: a path, or a URL whose host is the first group.
-var redirectTargetRE = regexp.MustCompile(`^(?:https?://([A-Za-z0-9._-]+)(?::[0-9]{1,5})?(?:/[!-~]*)?|/|/[!-.0-~][!-~]*)$`)
+var redirectTargetRE = lazyregexp.New(`^(?:https?://([A-Za-z0-9._-]+)(?::[0-9]{1,5})?(?:/[!-~]*)?|/|/[!-.0-~][!-~]*)$`)
 
-var headerRE = regexp.MustCompile("^[A-Za-z0-9!#$%&'*+.^_`|~-]{1,100}$")
+var headerRE = lazyregexp.New("^[A-Za-z0-9!#$%&'*+.^_`|~-]{1,100}$")
 
 // reservedHeaders cannot be set on all responses, because they control framing or have multiple
 // values.

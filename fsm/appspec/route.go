@@ -3,10 +3,11 @@ package appspec
 import (
 	"fmt"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"orch/fsm/lazyregexp"
 )
 
 // Route matches requests by host and path prefix.
@@ -90,9 +91,9 @@ func NormalHost(host string) string {
 }
 
 var (
-	hostPatternRE = regexp.MustCompile(`^(\*\.)?([a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?\.)*[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?$`)
-	numericRE     = regexp.MustCompile(`(^|\.)[0-9]+$`)
-	addressRE     = regexp.MustCompile(`^(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])(\.(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])){3}$`)
+	hostPatternRE = lazyregexp.New(`^(\*\.)?([a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?\.)*[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?$`)
+	numericRE     = lazyregexp.New(`(^|\.)[0-9]+$`)
+	addressRE     = lazyregexp.New(`^(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])(\.(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])){3}$`)
 )
 
 // EndsInNumber reports whether the last label of a host is a number, as in an IPv4 address.

@@ -3,17 +3,18 @@ package appspec
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
+
+	"orch/fsm/lazyregexp"
 )
 
 // secretNamePattern allows the suffix that AdoptSecrets adds.
 const secretNamePattern = `[A-Za-z_][A-Za-z0-9_.-]*(?:@[0-9]+)?`
 
 var (
-	secretNameRE      = regexp.MustCompile(`^` + secretNamePattern + `$`)
-	secretReferenceRE = regexp.MustCompile(`\$\{secret:(` + secretNamePattern + `)\}`)
+	secretNameRE      = lazyregexp.New(`^` + secretNamePattern + `$`)
+	secretReferenceRE = lazyregexp.New(`\$\{secret:(` + secretNamePattern + `)\}`)
 )
 
 // MapSecrets returns s with each secret value replaced by the result of convert. key is the value's

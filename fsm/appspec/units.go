@@ -3,12 +3,13 @@ package appspec
 import (
 	"fmt"
 	"io/fs"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/docker/go-units"
+
+	"orch/fsm/lazyregexp"
 )
 
 // Duration is a time.Duration written as text ("2m", "750ms") in specs.
@@ -48,7 +49,7 @@ func (d *Duration) UnmarshalText(b []byte) error {
 // 0.5 could mean a half or half a percent.
 type Percent string
 
-var percentRE = regexp.MustCompile(`^\s*([0-9]{1,3}|[0-9]{0,3}\.[0-9]{1,6})\s*%\s*$`)
+var percentRE = lazyregexp.New(`^\s*([0-9]{1,3}|[0-9]{0,3}\.[0-9]{1,6})\s*%\s*$`)
 
 // Number returns 5 for "5%", and false for a text that is no percentage.
 func (p Percent) Number() (float64, bool) {

@@ -3,10 +3,11 @@ package appspec
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
+
+	"orch/fsm/lazyregexp"
 )
 
 // Fault is one problem in a spec. Value is the invalid value. Want describes a valid one,
@@ -34,7 +35,7 @@ func (e SpecError) Error() string {
 	return "invalid spec: " + strings.Join(lines, "; ")
 }
 
-var hostRE = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,251}[A-Za-z0-9])?(:[0-9]{1,5})?$`)
+var hostRE = lazyregexp.New(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,251}[A-Za-z0-9])?(:[0-9]{1,5})?$`)
 
 // Validate returns a SpecError with all faults of a spec, or nil. The defaults must be filled in.
 func (s Spec) Validate() error {

@@ -2,10 +2,11 @@ package appspec
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"orch/fsm/lazyregexp"
 )
 
 // Volume is a named directory on a node that containers mount. Scope says which containers share
@@ -143,7 +144,7 @@ func (s Spec) MountsVolume(key string, number int) bool {
 // BeginsEmpty reports whether a replica's volume is replaced by an empty one when its data are gone.
 func (v Volume) BeginsEmpty() bool { return v.Scope == ScopeReplica && v.IfLost == IfLostBegin }
 
-var scratchDirectoryRE = regexp.MustCompile(`^(/var)?/(tmp|run|dev|cache|log)(/|$)`)
+var scratchDirectoryRE = lazyregexp.New(`^(/var)?/(tmp|run|dev|cache|log)(/|$)`)
 
 // IsScratchDirectory reports whether a path in a container is meant for caches, logs or temporary files.
 func IsScratchDirectory(path string) bool { return scratchDirectoryRE.MatchString(path) }

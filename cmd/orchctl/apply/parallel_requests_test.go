@@ -11,7 +11,8 @@ import (
 )
 
 func TestRequestsRunInParallelWithinTheLimit(t *testing.T) {
-	for addr, want := range map[string]time.Duration{"/run/orchd.sock": 3, "127.0.0.1:7480": 3 * api.MaxParallelRequests} {
+	turns := map[string]time.Duration{"/run/orchd.sock": 3, "127.0.0.1:7480": 3 * api.MaxParallelRequests}
+	for addr, want := range turns {
 		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()
 			err := requestEach(api.NewClient(addr, nil), 3*api.MaxParallelRequests, func(int) error {

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"orch/agent/api/specfile"
+	"orch/fsm/lazyregexp"
 )
 
 // references are the names and addresses that occur in the settings and files of one service.
@@ -31,13 +31,13 @@ type address struct {
 }
 
 var (
-	wordRE = regexp.MustCompile(`[\w-]+(?:\.[\w-]+)*`)
-	ipv6RE = regexp.MustCompile(`[0-9a-f]{1,4}(?::[0-9a-f]{0,4}){2,7}`)
+	wordRE = lazyregexp.New(`[\w-]+(?:\.[\w-]+)*`)
+	ipv6RE = lazyregexp.New(`[0-9a-f]{1,4}(?::[0-9a-f]{0,4}){2,7}`)
 	// addressRE takes nginx's uwsgi_pass and its relatives for schemes.
-	addressRE = regexp.MustCompile(`(?:([a-z][a-z0-9+.-]*)://(?:[^/\s@"']*@)?|\b(fastcgi|uwsgi|scgi|grpc)_pass\s+)?` +
+	addressRE = lazyregexp.New(`(?:([a-z][a-z0-9+.-]*)://(?:[^/\s@"']*@)?|\b(fastcgi|uwsgi|scgi|grpc)_pass\s+)?` +
 		`([\w-]+(?:\.[\w-]+)*)(?::(\d{2,5})\b(@)?)?`)
-	tlsListenerRE = regexp.MustCompile(`\b(?:listen|bind)\s+(?:\S*:)?(\d+)\s[^;\n]*\bssl\b`)
-	commentLineRE = regexp.MustCompile(`(?m)^\s*(#|//|;).*$`)
+	tlsListenerRE = lazyregexp.New(`\b(?:listen|bind)\s+(?:\S*:)?(\d+)\s[^;\n]*\bssl\b`)
+	commentLineRE = lazyregexp.New(`(?m)^\s*(#|//|;).*$`)
 )
 
 func parseReferences(texts []string) references {

@@ -2,7 +2,6 @@ package compose
 
 import (
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -10,6 +9,7 @@ import (
 
 	"orch/agent/api/specfile"
 	"orch/fsm/appspec"
+	"orch/fsm/lazyregexp"
 )
 
 // readDefaultBackup reads the backup of the top-level x-orch.
@@ -124,7 +124,7 @@ func (cr *converter) noteIgnoredBackups() {
 }
 
 // readExtensionRE matches the paths at which x-orch is read, or which only hold YAML anchors.
-var readExtensionRE = regexp.MustCompile(`^(x-.*|volumes/[^/]+|services/[^/]+(/volumes/\d+)?)/x-orch$|/<</`)
+var readExtensionRE = lazyregexp.New(`^(x-.*|volumes/[^/]+|services/[^/]+(/volumes/\d+)?)/x-orch$|/<</`)
 
 // noteMisplacedBackup reports the keys of a mapping that are meant for backups, where Compose accepts
 // anything and nothing reads them.

@@ -7,38 +7,38 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"orch/agent/runner/bundles"
+	"orch/fsm/lazyregexp"
 )
 
 // This file judges what a bind-mounted path is for, from its names and its content.
 
 var (
 	// fileNameRE matches the names that a missing path has if it was meant to be a file.
-	fileNameRE = regexp.MustCompile(`(?i).\.(conf|cnf|cfg|config|ini|toml|ya?ml|json|xml|properties|env|hcl|vcl|acl|template|tmpl|txt|log|` +
+	fileNameRE = lazyregexp.New(`(?i).\.(conf|cnf|cfg|config|ini|toml|ya?ml|json|xml|properties|env|hcl|vcl|acl|template|tmpl|txt|log|` +
 		`pem|crt|cert|key|pub|p12|jks|sh|sql|py|php|[cm]?js|ts|rb|lua|exs|html?|css|lock|db|sqlite3?|gz|zip|jar|war|png|ico|svg|sock)$|` +
 		`^(Caddyfile|Corefile|Dockerfile|Gemfile|\.env(\..*)?|\.?htpasswd|\.htaccess)$`)
-	placeholderRE = regexp.MustCompile(`(?i)^(\.gitkeep|\.keep|\.gitignore|\.placeholder|\.empty|\.DS_Store|README(\.(md|txt|rst))?)$`)
+	placeholderRE = lazyregexp.New(`(?i)^(\.gitkeep|\.keep|\.gitignore|\.placeholder|\.empty|\.DS_Store|README(\.(md|txt|rst))?)$`)
 	// stateFileRE matches the names that only a running program creates. A name that matches
 	// databaseFileRE counts unless the file is text, as a DNS zone is.
-	stateFileRE = regexp.MustCompile(`^(PG_VERSION|ibdata1|aria_log_control|WiredTiger|appendonlydir|acme\.json|\.storage|\.[no]cdata|` +
+	stateFileRE = lazyregexp.New(`^(PG_VERSION|ibdata1|aria_log_control|WiredTiger|appendonlydir|acme\.json|\.storage|\.[no]cdata|` +
 		`\.minio\.sys|wp-content|node\.lock)$`)
-	databaseFileRE = regexp.MustCompile(`(?i)\.(db|sqlite3?|rdb|aof|ibd|mdb|mdf|ldb|bolt|duckdb)$`)
+	databaseFileRE = lazyregexp.New(`(?i)\.(db|sqlite3?|rdb|aof|ibd|mdb|mdf|ldb|bolt|duckdb)$`)
 
-	dataNameRE = regexp.MustCompile(`(?i)(^|[-_.])(\w*data|db|databases?|storage|store|uploads?|media|logs?|backups?|cache|files|` +
+	dataNameRE = lazyregexp.New(`(?i)(^|[-_.])(\w*data|db|databases?|storage|store|uploads?|media|logs?|backups?|cache|files|` +
 		`library|state|content|sessions?|tmp|output)($|[-_.])`)
-	configNameRE = regexp.MustCompile(`(?i)(^|[-_.])(conf|configs?|configuration|etc|settings|init|initdb|provisioning|dashboards|rules|` +
+	configNameRE = lazyregexp.New(`(?i)(^|[-_.])(conf|configs?|configuration|etc|settings|init|initdb|provisioning|dashboards|rules|` +
 		`pipeline|certs?|ssl|tls|secrets|templates?|migrations?|migrate|sql|changelogs?|seeds?|fixtures|scripts|healthchecks|hooks|bin)($|[-_.])|\.d$`)
-	codeNameRE     = regexp.MustCompile(`(?i)^(src|code|html|htdocs|www|site|public|static|dist|docs|functions|frontend|backend)$`)
-	configTargetRE = regexp.MustCompile(`^(/usr/local)?/(etc|bin)(/|$)|^/docker-entrypoint|^/run/secrets|^/usr/share/nginx/|/htdocs$`)
+	codeNameRE     = lazyregexp.New(`(?i)^(src|code|html|htdocs|www|site|public|static|dist|docs|functions|frontend|backend)$`)
+	configTargetRE = lazyregexp.New(`^(/usr/local)?/(etc|bin)(/|$)|^/docker-entrypoint|^/run/secrets|^/usr/share/nginx/|/htdocs$`)
 	// statefulTargetRE matches the configuration directories in which programs keep their state.
-	statefulTargetRE = regexp.MustCompile(`^/config$|^/etc/(letsencrypt|pihole|gitlab|gitlab-runner|gitea|wireguard|openvpn)$|` +
+	statefulTargetRE = lazyregexp.New(`^/config$|^/etc/(letsencrypt|pihole|gitlab|gitlab-runner|gitea|wireguard|openvpn)$|` +
 		`^/(mattermost|var/www/html)/config$|/\.config(/|$)`)
 	// dependencyDirRE matches the directories that a build fills.
-	dependencyDirRE = regexp.MustCompile(`^(node_modules|vendor|\.?venv|\.next|\.nuxt|target|_build|deps|bundle)$`)
+	dependencyDirRE = lazyregexp.New(`^(node_modules|vendor|\.?venv|\.next|\.nuxt|target|_build|deps|bundle)$`)
 )
 
 // projectFiles are the files at the root of a program's source code.

@@ -5,11 +5,11 @@ import (
 	"io/fs"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"orch/fsm/appspec"
+	"orch/fsm/lazyregexp"
 )
 
 // This file keeps a database out of a mount that keeps no writes. Earlier releases knew a database only by its name,
@@ -19,8 +19,8 @@ import (
 const recreateAdvice = "if Compose runs the service, stop it first, and run 'docker compose up -d' afterwards"
 
 var (
-	sqliteNameRE = regexp.MustCompile(`(?i)\.(db3?|s3db)$`)
-	embeddedDBRE = regexp.MustCompile(`(?i)\.(sqlite\d?|duckdb|bolt|mv\.db)$`)
+	sqliteNameRE = lazyregexp.New(`(?i)\.(db3?|s3db)$`)
+	embeddedDBRE = lazyregexp.New(`(?i)\.(sqlite\d?|duckdb|bolt|mv\.db)$`)
 )
 
 const sqliteMagic = "SQLite format 3\x00"

@@ -4,12 +4,12 @@ import (
 	"fmt"
 	"maps"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"orch/agent/runner/bundles"
 	"orch/fsm/appspec"
+	"orch/fsm/lazyregexp"
 )
 
 // decideDirectory sets what a directory becomes, and reports that.
@@ -144,7 +144,7 @@ func (dir *plannedDir) isPassedOn() bool {
 }
 
 // buildCommandRE matches the commands that write dependencies or assets beside the source code.
-var buildCommandRE = regexp.MustCompile(`\b(npm|yarn|pnpm|bun|composer) (run )?(build|watch|install|ci)\b|\b(webpack|esbuild|tailwindcss|sass|gulp)\b`)
+var buildCommandRE = lazyregexp.New(`\b(npm|yarn|pnpm|bun|composer) (run )?(build|watch|install|ci)\b|\b(webpack|esbuild|tailwindcss|sass|gulp)\b`)
 
 // assetBuilder returns a service that only builds files in a directory that another service mounts,
 // or "". With separate copies, the other one would never get those files.

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -16,6 +15,7 @@ import (
 	"orch/agent/api/specfile"
 	"orch/agent/runner/bundles"
 	"orch/fsm/appspec"
+	"orch/fsm/lazyregexp"
 )
 
 // serviceMounts collects the mounts of one service, by their keys in the spec.
@@ -71,9 +71,9 @@ func (cr *converter) convertBindMount(s types.ServiceConfig, v types.ServiceVolu
 }
 
 var (
-	engineSocketRE = regexp.MustCompile(`(docker|podman|containerd)\.sock$`)
+	engineSocketRE = lazyregexp.New(`(docker|podman|containerd)\.sock$`)
 	// routerImageRE matches the reverse proxies that find containers through the Docker socket.
-	routerImageRE = regexp.MustCompile(`traefik|nginx-proxy|docker-gen|acme-companion|caddy-docker-proxy`)
+	routerImageRE = lazyregexp.New(`traefik|nginx-proxy|docker-gen|acme-companion|caddy-docker-proxy`)
 )
 
 func isEngineSocket(source string) bool { return engineSocketRE.MatchString(source) }
@@ -230,7 +230,7 @@ func describePackError(file string, err error) string {
 }
 
 // secretFileRE matches the names of files that should not be stored unencrypted in the Raft log.
-var secretFileRE = regexp.MustCompile(`(?i)passw|secret|token|credential|\.(key|pem|p12|pfx|jks)$`)
+var secretFileRE = lazyregexp.New(`(?i)passw|secret|token|credential|\.(key|pem|p12|pfx|jks)$`)
 
 // readSmallFile returns a file in the form that a spec holds, or why that is not possible.
 func (cr *converter) readSmallFile(source, target string) (f appspec.File, problem string) {
@@ -305,7 +305,7 @@ func (cr *converter) masksSourceCode(service, target string) bool {
 	return false
 }
 
-var driveLetterRE = regexp.MustCompile(`^[a-zA-Z]:/`)
+var driveLetterRE = lazyregexp.New(`^[a-zA-Z]:/`)
 
 // isDriveLetter reports whether the parser took a volume name of one letter for a Windows drive.
 func isDriveLetter(v types.ServiceVolumeConfig) bool {

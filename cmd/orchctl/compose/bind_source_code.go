@@ -7,24 +7,25 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/moby/patternmatcher"
 	"github.com/moby/patternmatcher/ignorefile"
+
+	"orch/fsm/lazyregexp"
 )
 
 // This file finds what a container would lose when a mounted directory is left out or copied.
 
 var (
 	// toolingDirRE matches the directories of a checkout that a running program does not use.
-	toolingDirRE = regexp.MustCompile(`(?i)^(\.(git|github|hg|svn|idea|vs|vscode|devcontainer|tox|terraform|yarn|.*cache)|__pycache__|` +
+	toolingDirRE = lazyregexp.New(`(?i)^(\.(git|github|hg|svn|idea|vs|vscode|devcontainer|tox|terraform|yarn|.*cache)|__pycache__|` +
 		`tests?|__tests__|testdata|spec|e2e|fixtures?|examples?|docs?|coverage)$`)
 	// disposableRE matches the files and directories that a program creates again, or does not read.
-	disposableRE = regexp.MustCompile(`(?i)^(logs?|te?mp|cache|dist|build|out|obj|env)$|\.(log|py[cod]|pid|swp|bak|example|sample|dist)$|~$`)
+	disposableRE = lazyregexp.New(`(?i)^(logs?|te?mp|cache|dist|build|out|obj|env)$|\.(log|py[cod]|pid|swp|bak|example|sample|dist)$|~$`)
 	// settingsFileRE matches the files that configure a program, and are often kept out of its image.
-	settingsFileRE = regexp.MustCompile(`(?i)(settings|config|secrets?|credentials|database|local)[\w.-]*\.(py|php|rb|[cm]?js|ts|exs|json|ya?ml|toml|ini|properties)$`)
+	settingsFileRE = lazyregexp.New(`(?i)(settings|config|secrets?|credentials|database|local)[\w.-]*\.(py|php|rb|[cm]?js|ts|exs|json|ya?ml|toml|ini|properties)$`)
 )
 
 // maxListedFiles limits the files that one message names.

@@ -3,10 +3,10 @@ package compose
 import (
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 
 	"orch/fsm/appspec"
+	"orch/fsm/lazyregexp"
 )
 
 // copyNote is the note on a directory or file that is copied, although it is mounted without :ro.
@@ -71,7 +71,7 @@ func (cr *converter) addUnsavedFile(service, file, target string, at []string) {
 	}
 }
 
-var sourceFileRE = regexp.MustCompile(`\.(py|rb|php|[cm]?js|[jt]sx?|vue|go|rs|java|kt|cs|exs?|pl|lua)$`)
+var sourceFileRE = lazyregexp.New(`\.(py|rb|php|[cm]?js|[jt]sx?|vue|go|rs|java|kt|cs|exs?|pl|lua)$`)
 
 // HasSourceCode reports whether a local directory has source files of its own.
 func HasSourceCode(dir string) bool {

@@ -6,13 +6,14 @@ import (
 	"maps"
 	"os"
 	"reflect"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
 	"github.com/distribution/reference"
+
+	"orch/fsm/lazyregexp"
 )
 
 // Build is an image that a Compose file can build.
@@ -153,7 +154,7 @@ func (cr *converter) missingSource(s types.ServiceConfig) string {
 
 // dockerSettingRE matches the variables that change what the docker command itself does. A build
 // argument with such a name cannot be passed in its environment.
-var dockerSettingRE = regexp.MustCompile(
+var dockerSettingRE = lazyregexp.New(
 	`^(PATH|HOME|TMPDIR|SSH_AUTH_SOCK|LD_PRELOAD|LD_LIBRARY_PATH|BUILDX_(BUILDER|CONFIG)|DOCKER_(HOST|CONTEXT|CONFIG|CERT_PATH|TLS|TLS_VERIFY|API_VERSION|BUILDKIT|DEFAULT_PLATFORM))$`)
 
 func (cr *converter) buildRecipe(s types.ServiceConfig) Recipe {

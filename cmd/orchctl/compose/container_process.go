@@ -3,7 +3,6 @@ package compose
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,6 +11,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"orch/fsm/appspec"
+	"orch/fsm/lazyregexp"
 )
 
 // convertRuntime converts the settings of the container's process. As with Compose, the root file
@@ -67,7 +67,7 @@ func (cr *converter) convertRuntime(s types.ServiceConfig, d specDraft, at func(
 const maxGrace = 10 * time.Minute
 
 // signalRE matches the signals that Docker knows on Linux.
-var signalRE = regexp.MustCompile(`^([1-9]|[1-5]\d|6[0-4]|SIG(ABRT|ALRM|BUS|CH?LD|CONT|FPE|HUP|ILL|INT|IOT?|KILL|PIPE|POLL|PROF|PWR|QUIT|SEGV|` +
+var signalRE = lazyregexp.New(`^([1-9]|[1-5]\d|6[0-4]|SIG(ABRT|ALRM|BUS|CH?LD|CONT|FPE|HUP|ILL|INT|IOT?|KILL|PIPE|POLL|PROF|PWR|QUIT|SEGV|` +
 	`STKFLT|STOP|SYS|TERM|TRAP|TSTP|TTIN|TTOU|URG|USR[12]|VTALRM|WINCH|XCPU|XFSZ|RTMIN(\+([1-9]|1[0-5]))?|RTMAX(-([1-9]|1[0-4]))?))$`)
 
 // optionalCapabilities are not granted, because they reach beyond the container. Programs ask for

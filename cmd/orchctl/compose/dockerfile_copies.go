@@ -8,12 +8,13 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
+
+	"orch/fsm/lazyregexp"
 )
 
 // Limits for reading a Dockerfile. Stages that copy from each other multiply the copies, and
@@ -88,8 +89,8 @@ func contextCopies(build *types.BuildConfig) []imageCopy {
 }
 
 var (
-	commentRE      = regexp.MustCompile(`(?m)^[ \t]*#.*\n`)
-	continuationRE = regexp.MustCompile(`\\[ \t\r]*\n`)
+	commentRE      = lazyregexp.New(`(?m)^[ \t]*#.*\n`)
+	continuationRE = lazyregexp.New(`\\[ \t\r]*\n`)
 )
 
 // newBuildStage starts a stage with the arguments of FROM, and records it under its name.
@@ -210,7 +211,7 @@ func readAtMost(file string, limit int64) ([]byte, error) {
 }
 
 // notCodeRE matches the files of a checkout that a program does not read when it runs.
-var notCodeRE = regexp.MustCompile(`(?i)^\.|dockerfile|compose.*\.ya?ml$|\.md$|^(readme|licen[sc]e|makefile|node_modules|__pycache__)`)
+var notCodeRE = lazyregexp.New(`(?i)^\.|dockerfile|compose.*\.ya?ml$|\.md$|^(readme|licen[sc]e|makefile|node_modules|__pycache__)`)
 
 // isCopied reports whether the image has the directory or file source at target, apart from files
 // that do not matter at run time.

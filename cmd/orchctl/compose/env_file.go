@@ -14,6 +14,7 @@ import (
 
 	"orch/agent/api/specfile"
 	"orch/agent/lib/textfile"
+	"orch/fsm/lazyregexp"
 )
 
 // resolveEnvironment adds each service's env_file to its environment. The parser would do the same,
@@ -230,8 +231,8 @@ const (
 )
 
 var (
-	unterminatedRE     = regexp.MustCompile(`unterminated quoted value (.*)`)
-	requiredVariableRE = regexp.MustCompile(`^required variable (\w+) is missing a value`)
+	unterminatedRE     = lazyregexp.New(`unterminated quoted value (.*)`)
+	requiredVariableRE = lazyregexp.New(`^required variable (\w+) is missing a value`)
 )
 
 func isCodeFence(line string) bool {

@@ -2,7 +2,6 @@ package compose
 
 import (
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -10,16 +9,17 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"orch/agent/api/specfile"
+	"orch/fsm/lazyregexp"
 )
 
 // These expressions match what should not be stored unencrypted in the Raft log and snapshots.
 var (
 	// secretNameRE matches anywhere in a name, and secretWordRE only whole words of it.
-	secretNameRE = regexp.MustCompile(`(?i)passw|passphrase|secret|token|credential|(api|private|access|encryption|signing|master|license|app)_?key`)
-	secretWordRE = regexp.MustCompile(`(?i)(^|[^a-z])((pg|db|root|admin|user)?(pass|pw|pwd)|keys?|salt|pepper|dsn|auth|jwt|private|cookie)([^a-z]|$)`)
-	camelCaseRE  = regexp.MustCompile(`([a-z])([A-Z])`)
+	secretNameRE = lazyregexp.New(`(?i)passw|passphrase|secret|token|credential|(api|private|access|encryption|signing|master|license|app)_?key`)
+	secretWordRE = lazyregexp.New(`(?i)(^|[^a-z])((pg|db|root|admin|user)?(pass|pw|pwd)|keys?|salt|pepper|dsn|auth|jwt|private|cookie)([^a-z]|$)`)
+	camelCaseRE  = lazyregexp.New(`([a-z])([A-Z])`)
 	// embeddedPasswordRE captures the password of a URL, a connection string or an option.
-	embeddedPasswordRE = regexp.MustCompile(`://[^/\s:@]*:([^/\s@]+)@|[\w.-]:([^\s:@]+)@(?:tcp|unix)\(|` +
+	embeddedPasswordRE = lazyregexp.New(`://[^/\s:@]*:([^/\s@]+)@|[\w.-]:([^\s:@]+)@(?:tcp|unix)\(|` +
 		`(?i:passw(?:or)?d|\bpwd|[_.-]pass|secret|token|(?:api|access|account|master)[_-]?key)=(?:"([^"]+)"|'([^']+)'|([^\s;&"']+))`)
 )
 

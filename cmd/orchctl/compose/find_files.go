@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"orch/agent/api/specfile"
 	"orch/agent/lib/textfile"
+	"orch/fsm/lazyregexp"
 )
 
 // The names that Compose looks for, in the order of its preference.
@@ -92,8 +92,8 @@ func (in *Input) UnreadOverrideFile() string {
 
 // These match top-level keys, also in a file that has a syntax error.
 var (
-	composeKeyRE = regexp.MustCompile(`(?m)^(services|include):`)
-	specKeyRE    = regexp.MustCompile(`(?m)^image:`)
+	composeKeyRE = lazyregexp.New(`(?m)^(services|include):`)
+	specKeyRE    = lazyregexp.New(`(?m)^image:`)
 )
 
 // IsCompose reports whether in.Files are Compose files rather than native spec files. A mix is an

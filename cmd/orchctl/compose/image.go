@@ -3,12 +3,12 @@ package compose
 import (
 	"crypto/sha256"
 	"fmt"
-	"regexp"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"orch/fsm/appspec"
+	"orch/fsm/lazyregexp"
 )
 
 func (cr *converter) convertImage(s types.ServiceConfig, d specDraft) {
@@ -41,8 +41,8 @@ func (cr *converter) imageName(s types.ServiceConfig) string {
 }
 
 var (
-	imageNameRE       = regexp.MustCompile(`^[a-z0-9]+(([._]|__|-+)[a-z0-9]+)*$`)
-	notAlphanumericRE = regexp.MustCompile(`[^a-z0-9]+`)
+	imageNameRE       = lazyregexp.New(`^[a-z0-9]+(([._]|__|-+)[a-z0-9]+)*$`)
+	notAlphanumericRE = lazyregexp.New(`[^a-z0-9]+`)
 )
 
 // maxBuiltImageName stays well below Docker's limit of 255, which includes the registry.

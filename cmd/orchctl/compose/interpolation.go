@@ -10,13 +10,15 @@ import (
 
 	"github.com/compose-spec/compose-go/v2/template"
 	"go.yaml.in/yaml/v3"
+
+	"orch/fsm/lazyregexp"
 )
 
 var (
-	variableRE           = regexp.MustCompile(`\$\{?(\w+)`)
-	variableExpressionRE = regexp.MustCompile(`\$\{[^}]*\}`)
+	variableRE           = lazyregexp.New(`\$\{?(\w+)`)
+	variableExpressionRE = lazyregexp.New(`\$\{[^}]*\}`)
 	// unsetVariableRE matches the parser's warning about an unset variable.
-	unsetVariableRE = regexp.MustCompile(`The "([^"]+)" variable is not set`)
+	unsetVariableRE = lazyregexp.New(`The "([^"]+)" variable is not set`)
 )
 
 // placeholderValue stands in for a required variable. It is valid in most places, such as a port

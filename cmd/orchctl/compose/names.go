@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,11 +12,12 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"orch/fsm/appspec"
+	"orch/fsm/lazyregexp"
 )
 
 const maxServiceName = 31
 
-var notInServiceNameRE = regexp.MustCompile(`[^a-z0-9-]`)
+var notInServiceNameRE = lazyregexp.New(`[^a-z0-9-]`)
 
 // serviceName returns the name in the cluster of the service that has this name in the file,
 // before any separation of projects. It depends on no other service, so it is stable.

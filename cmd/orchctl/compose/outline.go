@@ -5,10 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"regexp"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"orch/fsm/lazyregexp"
 )
 
 // Outline has the names that a Compose project defines, under all its profiles.
@@ -34,7 +35,7 @@ type OutlineImage struct {
 }
 
 // projectKeyRE finds the project's name in a file that has a syntax error.
-var projectKeyRE = regexp.MustCompile(`(?m)^name:[ \t]*["']?([^\s"']+)`)
+var projectKeyRE = lazyregexp.New(`(?m)^name:[ \t]*["']?([^\s"']+)`)
 
 // ReadOutline reads only the names from the files that FindFiles finds.
 // It returns the zero value if there is no Compose file.

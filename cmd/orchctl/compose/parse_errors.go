@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"reflect"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,17 +14,18 @@ import (
 
 	"orch/agent/api/specfile"
 	"orch/fsm/appspec"
+	"orch/fsm/lazyregexp"
 )
 
 // The parser's errors have no types, and several formats.
 var (
-	lineRE          = regexp.MustCompile(`\bline (\d+)(?:, column \d+)?: `)
-	filePrefixRE    = regexp.MustCompile(`^(?:validating|failed to parse) (.+?): (?:yaml: )?`)
-	keyPathRE       = regexp.MustCompile(`\b(?:services|volumes|networks|configs|secrets)(?:\.[\w-]+|\[[\w.-]+\])+`)
-	unknownKeysRE   = regexp.MustCompile(`additional propert(?:y|ies) '(.+)' not allowed`)
-	decodingErrorRE = regexp.MustCompile(`(?s)^decoding failed due to the following error\(s\):\s*'services\[([^\]]+)\]([^']*)'([^\n]*).*`)
-	serviceErrorRE  = regexp.MustCompile(`^(?:cannot extend )?service "?([^" ]+)"? (.*)`)
-	undefinedRE     = regexp.MustCompile(`undefined (volume|network|config|secret|service|build secret) "?([^" ]+)`)
+	lineRE          = lazyregexp.New(`\bline (\d+)(?:, column \d+)?: `)
+	filePrefixRE    = lazyregexp.New(`^(?:validating|failed to parse) (.+?): (?:yaml: )?`)
+	keyPathRE       = lazyregexp.New(`\b(?:services|volumes|networks|configs|secrets)(?:\.[\w-]+|\[[\w.-]+\])+`)
+	unknownKeysRE   = lazyregexp.New(`additional propert(?:y|ies) '(.+)' not allowed`)
+	decodingErrorRE = lazyregexp.New(`(?s)^decoding failed due to the following error\(s\):\s*'services\[([^\]]+)\]([^']*)'([^\n]*).*`)
+	serviceErrorRE  = lazyregexp.New(`^(?:cannot extend )?service "?([^" ]+)"? (.*)`)
+	undefinedRE     = lazyregexp.New(`undefined (volume|network|config|secret|service|build secret) "?([^" ]+)`)
 )
 
 // referringKeys are the keys of a service that refer to each kind of object.

@@ -2,13 +2,13 @@ package compose
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"orch/fsm/appspec"
+	"orch/fsm/lazyregexp"
 )
 
 // assignRoot gives the route / to the service that asks for port 80, or that already has it.
@@ -88,7 +88,7 @@ func (n *serviceNetwork) looksLikeWeb(m *portMapping) bool {
 }
 
 // webDebuggerRE matches the settings that turn on Werkzeug's debugger, which runs a visitor's code.
-var webDebuggerRE = regexp.MustCompile(`(?i)\bflask_debug=(1|true|on|yes)\b|\bflask_env=development\b|\bflask\b.* --debug(ger)?\b|` +
+var webDebuggerRE = lazyregexp.New(`(?i)\bflask_debug=(1|true|on|yes)\b|\bflask_env=development\b|\bflask\b.* --debug(ger)?\b|` +
 	`\brunserver_plus\b|\bwerkzeug_debug_pin=`)
 
 // isAdminTool reports whether a service is for the operator or the developer, and not for visitors.

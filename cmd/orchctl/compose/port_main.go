@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"orch/fsm/appspec"
+	"orch/fsm/lazyregexp"
 )
 
 // chooseMainPort sets the container port and protocol of a service. Settings in x-orch take
@@ -128,7 +129,7 @@ func (n *serviceNetwork) publishesOnlyMainPort() bool {
 }
 
 // idleCommandRE matches the end of a command that only keeps its container running.
-var idleCommandRE = regexp.MustCompile(`(\bsleep (infinity|inf|\d+[mhd]?)(; *done)?|\btail -[fF] /dev/null|^(/usr)?(/bin/)?(ba|z)?sh)[\s;]*$`)
+var idleCommandRE = lazyregexp.New(`(\bsleep (infinity|inf|\d+[mhd]?)(; *done)?|\btail -[fF] /dev/null|^(/usr)?(/bin/)?(ba|z)?sh)[\s;]*$`)
 
 // isIdle reports whether a container waits for a user to start its program by hand.
 func (n *serviceNetwork) isIdle() bool {

@@ -2,7 +2,6 @@ package compose
 
 import (
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -10,6 +9,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"orch/fsm/appspec"
+	"orch/fsm/lazyregexp"
 )
 
 // These tables guess the protocol of a port when the file does not specify one. The rule is
@@ -45,10 +45,10 @@ var grpcPorts = []int{2379, 2380, 3200, 4317, 6334, 7233, 8502, 9095, 19530, app
 var plainHTTPSchemes = []string{"http", "ws"}
 
 // otherProtocolRE matches the name of a variable that sets a port which is not plain HTTP.
-var otherProtocolRE = regexp.MustCompile(`(?i)(grpc|https|tls|ssl|tcp)_?(port|listen|addr|bind)`)
+var otherProtocolRE = lazyregexp.New(`(?i)(grpc|https|tls|ssl|tcp)_?(port|listen|addr|bind)`)
 
 // tlsSettingRE matches a variable or option that gives a server its private key, or turns on TLS.
-var tlsSettingRE = regexp.MustCompile(`(?i)^[\w.-]*(tls|ssl|https)[\w.-]*key[\w.-]*(=.|$)|^--(key-?file|certfile)\b|^(https|tls|ssl)(_enabled?)?=(true|1|on)$`)
+var tlsSettingRE = lazyregexp.New(`(?i)^[\w.-]*(tls|ssl|https)[\w.-]*key[\w.-]*(=.|$)|^--(key-?file|certfile)\b|^(https|tls|ssl)(_enabled?)?=(true|1|on)$`)
 
 // hasTLSSettings reports whether a service may do its own TLS on its main port.
 func (n *serviceNetwork) hasTLSSettings() bool {
@@ -128,7 +128,7 @@ func guessProtocol(port int) string {
 	return appspec.TCP
 }
 
-var listenSettingRE = regexp.MustCompile(`(?i)port|listen|bind|flags|args`)
+var listenSettingRE = lazyregexp.New(`(?i)port|listen|bind|flags|args`)
 
 // runsWellKnownServer reports whether a service is a well-known image that listens on this
 // port, and nothing changes that.

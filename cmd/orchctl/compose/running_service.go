@@ -8,13 +8,14 @@ import (
 	"strings"
 
 	"orch/fsm/appspec"
+	"orch/fsm/lazyregexp"
 )
 
 // What is sealed in a service, and which port it is assumed to have, also depends on the other
 // services and on .env. Another result replaces its containers, so a running service keeps the earlier
 // one where that still fits.
 
-var generatedReferenceRE = regexp.MustCompile(`\$\{secret:` + generatedSecretPrefix + `\d+\}`)
+var generatedReferenceRE = lazyregexp.New(`\$\{secret:` + generatedSecretPrefix + `\d+\}`)
 
 // runningSpans returns the parts of a command that are sealed in the running one. ok is false if the
 // two differ in the other parts.

@@ -3,7 +3,6 @@ package compose
 import (
 	"cmp"
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,6 +13,7 @@ import (
 
 	"orch/agent/api/specfile"
 	"orch/fsm/appspec"
+	"orch/fsm/lazyregexp"
 )
 
 // passwordOptionPattern matches an option whose next word is a secret.
@@ -25,24 +25,24 @@ const shellWordPattern = `(?:"([^"]+)"|'([^']+)'|([^\s"';&|-][^\s"';&|]*))`
 var (
 	// passwordOptionREs capture the passwords in a command whose arguments are joined by spaces. A
 	// short option such as -p is a password only for certain programs.
-	passwordOptionREs = []*regexp.Regexp{
+	passwordOptionREs = []*lazyregexp.Regexp{
 		embeddedPasswordRE,
-		regexp.MustCompile(`(?i)(?:^|\s)` + passwordOptionPattern + `\s+` + shellWordPattern),
-		regexp.MustCompile(`\b(?:mysql|mariadb)[\w-]*\s(?:[^;&|]*?\s)?-p` + shellWordPattern),
-		regexp.MustCompile(`\b(?:redis|valkey|keydb)-cli\s(?:[^;&|]*?\s)?-a\s+` + shellWordPattern),
-		regexp.MustCompile(`\bmongo(?:sh|dump|restore)?\s(?:[^;&|]*?\s)?-p\s+` + shellWordPattern),
-		regexp.MustCompile(`\b(?:sqlcmd|mosquitto_[ps]ub)\s(?:[^;&|]*?\s)?-P\s*` + shellWordPattern),
-		regexp.MustCompile(`\bcurl\s(?:[^;&|]*?\s)?(?:-u|--user)\s+["']?[^\s:]+:([^\s"']+)`),
+		lazyregexp.New(`(?i)(?:^|\s)` + passwordOptionPattern + `\s+` + shellWordPattern),
+		lazyregexp.New(`\b(?:mysql|mariadb)[\w-]*\s(?:[^;&|]*?\s)?-p` + shellWordPattern),
+		lazyregexp.New(`\b(?:redis|valkey|keydb)-cli\s(?:[^;&|]*?\s)?-a\s+` + shellWordPattern),
+		lazyregexp.New(`\bmongo(?:sh|dump|restore)?\s(?:[^;&|]*?\s)?-p\s+` + shellWordPattern),
+		lazyregexp.New(`\b(?:sqlcmd|mosquitto_[ps]ub)\s(?:[^;&|]*?\s)?-P\s*` + shellWordPattern),
+		lazyregexp.New(`\bcurl\s(?:[^;&|]*?\s)?(?:-u|--user)\s+["']?[^\s:]+:([^\s"']+)`),
 	}
 	// These match a whole argument, whose value may contain spaces and quotes.
-	passwordArgumentRE   = regexp.MustCompile(`(?i)^` + passwordOptionPattern + `$`)
-	passwordAssignmentRE = regexp.MustCompile(`(?is)^` + passwordOptionPattern + `=(.+)$`)
+	passwordArgumentRE   = lazyregexp.New(`(?i)^` + passwordOptionPattern + `$`)
+	passwordAssignmentRE = lazyregexp.New(`(?is)^` + passwordOptionPattern + `=(.+)$`)
 	// shellVariableRE matches a value that the container's shell fills in, so the file does not
 	// have the secret.
-	shellVariableRE   = regexp.MustCompile(`^\$(\w+$|\{\w+\}$|\()`)
-	secretReferenceRE = regexp.MustCompile(`\$\{secret:([^${}]*)\}`)
+	shellVariableRE   = lazyregexp.New(`^\$(\w+$|\{\w+\}$|\()`)
+	secretReferenceRE = lazyregexp.New(`\$\{secret:([^${}]*)\}`)
 	// settingRE matches the values of variables such as AUTH_ENABLED and TOKEN_TTL.
-	settingRE = regexp.MustCompile(`(?i)^(.{0,3}|true|false|none|\d{1,5})$`)
+	settingRE = lazyregexp.New(`(?i)^(.{0,3}|true|false|none|\d{1,5})$`)
 )
 
 const generatedSecretPrefix = "argument-"
@@ -85,7 +85,7 @@ func (cr *converter) secretValues() []string {
 }
 
 // capturedValues returns the groups of all matches.
-func capturedValues(re *regexp.Regexp, text string) (values []string) {
+func capturedValues(re *lazyregexp.Regexp, text string) (values []string) {
 	for _, m := range re.FindAllStringSubmatch(text, -1) {
 		if value := cmp.Or(m[1:]...); !shellVariableRE.MatchString(value) {
 			values = append(values, value)

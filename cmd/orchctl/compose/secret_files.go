@@ -3,18 +3,18 @@ package compose
 import (
 	"io/fs"
 	"path/filepath"
-	"regexp"
 	"slices"
 
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"orch/fsm/appspec"
+	"orch/fsm/lazyregexp"
 )
 
 var (
-	envFileRE  = regexp.MustCompile(`(?i)\.env$|^\.env\.`)
-	templateRE = regexp.MustCompile(`(?i)example|sample|template|\.dist$`)
-	keyFileRE  = regexp.MustCompile(`(?i)\.(key|p12|pfx|jks)$|key\.pem$|^id_(rsa|ecdsa|ed25519)$`)
+	envFileRE  = lazyregexp.New(`(?i)\.env$|^\.env\.`)
+	templateRE = lazyregexp.New(`(?i)example|sample|template|\.dist$`)
+	keyFileRE  = lazyregexp.New(`(?i)\.(key|p12|pfx|jks)$|key\.pem$|^id_(rsa|ecdsa|ed25519)$`)
 )
 
 // isEnvFile reports whether a file holds variables, by its name or by its use in the project.

@@ -14,6 +14,7 @@ func TestConversionAllocatesInProportionToServices(t *testing.T) {
 	testutil.WithoutRace(t)
 	t.Chdir(t.TempDir())
 
+	cluster := func([]appspec.Spec) Cluster { return Cluster{Level: fsm.NewestLevel} }
 	allocations := func(services int) float64 {
 		var text strings.Builder
 		text.WriteString("name: shop\nservices:\n  s0: {image: app}\n")
@@ -23,7 +24,7 @@ func TestConversionAllocatesInProportionToServices(t *testing.T) {
 
 		in := Input{Files: []File{{Name: "compose.yaml", Content: []byte(text.String())}}}
 		return testing.AllocsPerRun(1, func() {
-			p, err := ReadFiles(t.Context(), in, func([]appspec.Spec) Cluster { return Cluster{Level: fsm.NewestLevel} })
+			p, err := ReadFiles(t.Context(), in, cluster)
 			if err != nil || len(p.Specs) != services {
 				t.Fatalf("got %d specs and the error %v, want %d specs", len(p.Specs), err, services)
 			}

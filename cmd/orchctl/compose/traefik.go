@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,13 +11,14 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 
 	"orch/fsm/appspec"
+	"orch/fsm/lazyregexp"
 )
 
 var (
-	traefikRouterRE = regexp.MustCompile(`^traefik\.http\.routers\.([\w-]+)\.(rule|middlewares)$`)
-	traefikPortRE   = regexp.MustCompile(`^traefik\.http\.services\.([^.]+)\.loadbalancer\.server\.port$`)
+	traefikRouterRE = lazyregexp.New(`^traefik\.http\.routers\.([\w-]+)\.(rule|middlewares)$`)
+	traefikPortRE   = lazyregexp.New(`^traefik\.http\.services\.([^.]+)\.loadbalancer\.server\.port$`)
 	// hostMatcherRE captures the arguments of Host(…), which may stand in parentheses.
-	hostMatcherRE = regexp.MustCompile(`(?i)^[\s(]*Host\s*\(([^()]*)\)[\s)]*$`)
+	hostMatcherRE = lazyregexp.New(`(?i)^[\s(]*Host\s*\(([^()]*)\)[\s)]*$`)
 )
 
 // traefikRouter is an HTTP router in the labels of a service, as Traefik 2 and 3 define it.

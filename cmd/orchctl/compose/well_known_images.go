@@ -2,11 +2,12 @@ package compose
 
 import (
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/distribution/reference"
+
+	"orch/fsm/lazyregexp"
 )
 
 // imageList is a list of image names without registry, tag and digest. A name matches in every
@@ -48,7 +49,7 @@ var adminImages = imageList(strings.Fields(`
 	code-server openvscode-server rstudio ttyd wetty filebrowser`))
 
 // adminNameRE matches names such as adminer, pgadmin4, phpmyadmin and shop-admin.
-var adminNameRE = regexp.MustCompile(`admin(er\w*|\d*)\b`)
+var adminNameRE = lazyregexp.New(`admin(er\w*|\d*)\b`)
 
 // applicationPorts are those of well-known web applications, such as Ghost and n8n, that are proxied
 // as plain TCP. Another protocol would replace the containers of running services.

@@ -15,7 +15,8 @@ func TestFrequentPollReadsOnlyAdoptedProcessesThatAreGone(t *testing.T) {
 	}
 
 	running := func(pid int) *childProcess {
-		return &childProcess{containerRecord: containerRecord{State: engine.StateRunning, Process: processIdentity{Pid: pid}}}
+		record := containerRecord{State: engine.StateRunning, Process: processIdentity{Pid: pid}}
+		return &childProcess{containerRecord: record}
 	}
 	alive, gone, own := running(os.Getpid()), running(ended.Process.Pid), running(ended.Process.Pid)
 	own.startedByUs = true
