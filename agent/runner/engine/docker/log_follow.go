@@ -47,7 +47,7 @@ func (r *logFileReader) follow(ctx context.Context, path logPath, files []*logFi
 	var exitErr error
 	for hasExited := false; ctx.Err() == nil; {
 		isComplete := w.hasUnread()                                                  // Docker finishes a file before it creates the next
-		if info, err := current.Stat(); err == nil && info.Size() < current.offset { // somebody has truncated it
+		if info, err := current.Stat(); err == nil && info.Size() < current.offset { // it was truncated
 			current.offset = 0
 		}
 		if err := r.read(current, math.MaxInt64); err != nil {
