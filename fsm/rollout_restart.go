@@ -34,8 +34,8 @@ func (sv Service) SteadyIn(row Container, now int64) int64 {
 	return max(0, row.Since+sv.SteadyFor().Milliseconds()-now)
 }
 
-// IsRestarting reports whether a restart of a proven version is under way.
-func (sv Service) IsRestarting() bool {
+// isRestarting reports whether a restart of a proven version is under way.
+func (sv Service) isRestarting() bool {
 	newest := sv.Newest()
 	return newest.ProvenRestart && newest.Outcome == Rolling && !sv.Stopped && !sv.Removing
 }
@@ -43,15 +43,21 @@ func (sv Service) IsRestarting() bool {
 // AllowsDependents reports whether the restart of a service has a new container that serves. The stand-ins of its
 // dependents may then start, so that all wait for rollout.steady together.
 func (s *State) AllowsDependents(sv Service) bool {
-	return sv.IsRestarting() && slices.ContainsFunc(s.rows(sv.Name), func(row Container) bool {
+	return sv.isRestarting() && slices.ContainsFunc(s.rows(sv.Name), func(row Container) bool {
 		isNew := row.Build == sv.Newest().Build
 		return isNew && s.InRotation(row) && row.IsHealthy() && sv.PassesRolloutCheck(row)
 	})
 }
 
-// RestartsBefore returns the dependencies whose restart is under way, and came before the restart of sv.
-// The order in time keeps the services of a dependency cycle from waiting for each other.
-func (s *State) RestartsBefore(sv Service) (dependencies []Service) {
+// DependencyRestart is a restart of a service that another depends on.
+type DependencyRestart struct {
+	Service  Service
+	Revision Revision
+}
+
+// RestartsBefore returns the restarts of dependencies that were under way when the restart of sv began. They may have
+// ended since. The order in time keeps the services of a dependency cycle from waiting for each other.
+func (s *State) RestartsBefore(sv Service) (restarts []DependencyRestart) {
 	newest := sv.Newest()
 	if newest.Restart == "" || newest.Outcome != Rolling {
 		return nil
@@ -60,8 +66,8 @@ func (s *State) RestartsBefore(sv Service) (dependencies []Service) {
 	names := sortedKeys(sv.Spec.DependsOn)
 	for i := 0; i < len(names); i++ {
 		other, _ := s.Service(names[i])
-		if other.IsRestarting() && other.Newest().At < newest.At {
-			dependencies = append(dependencies, other)
+		if restart, ok := other.restartAt(newest.At); ok {
+			restarts = append(restarts, DependencyRestart{other, restart})
 		}
 
 		// The restart of a project skips such a service, so its dependencies count instead.
@@ -70,12 +76,37 @@ func (s *State) RestartsBefore(sv Service) (dependencies []Service) {
 			names = append(names, filter(sortedKeys(other.Spec.DependsOn), isNew)...)
 		}
 	}
-	return dependencies
+	return restarts
+}
+
+// restartAt returns the restart of a proven version that was under way at a time (ms), if the service should still run.
+func (sv Service) restartAt(at int64) (Revision, bool) {
+	i := slices.IndexFunc(sv.Revisions, func(r Revision) bool {
+		return r.ProvenRestart && r.At < at && (r.Outcome == Rolling || r.Ended >= at)
+	})
+	if i < 0 || sv.Stopped || sv.Removing {
+		return Revision{}, false
+	}
+	return sv.Revisions[i], true
 }
 
 // overlapsRestart reports whether the restart of sv may begin although that of a dependency has not ended.
 func (s *State) overlapsRestart(sv Service, dependency string) bool {
-	return slices.ContainsFunc(s.RestartsBefore(sv), func(other Service) bool {
-		return other.Name == dependency && s.AllowsDependents(other)
+	return slices.ContainsFunc(s.RestartsBefore(sv), func(r DependencyRestart) bool {
+		return r.Service.Name == dependency && r.Revision.Outcome == Rolling && s.AllowsDependents(r.Service)
 	})
+}
+
+// restartsToFinish returns the dependencies whose restart must end before that of sv begins. Such a restart cuts
+// connections, and a stand-in that exits for that reason would stay down.
+func (s *State) restartsToFinish(sv Service) (names []string) {
+	if !sv.Spec.LimitsRestarts() {
+		return nil
+	}
+	for _, r := range s.RestartsBefore(sv) {
+		if r.Revision.Outcome == Rolling {
+			names = append(names, r.Service.Name)
+		}
+	}
+	return names
 }

@@ -74,6 +74,9 @@ func (s *State) unmetConditions(sv Service) []string {
 	if len(sv.FinishedContainers()) > 0 || s.buildHasRun(sv, sv.Newest().Build) {
 		return s.wakeDependencies(sv)
 	}
+	if restarting := s.restartsToFinish(sv); len(restarting) > 0 {
+		return restarting
+	}
 	return filter(sortedKeys(sv.Spec.DependsOn), func(name string) bool {
 		condition, _ := sv.Spec.DependencyOn(name)
 		overlaps := condition == appspec.ConditionHealthy && s.overlapsRestart(sv, name)
@@ -147,6 +150,9 @@ func (s *State) dependencyWait(sv Service, visited map[string]bool) (reason stri
 	for _, name := range s.unmetDependencies(sv) {
 		condition, _ := sv.Spec.DependencyOn(name)
 		wait := name + map[string]string{appspec.ConditionStarted: " to start", appspec.ConditionHealthy: " to be healthy", appspec.ConditionCompleted: " to complete"}[condition]
+		if slices.Contains(s.restartsToFinish(sv), name) {
+			wait = "the restart of " + name
+		}
 		if obstacle := s.dependencyObstacle(sv.Name, name, condition, visited); obstacle != "" {
 			return fmt.Sprintf("waiting for %s, but %s", wait, obstacle), true
 		}

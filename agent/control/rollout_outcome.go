@@ -152,7 +152,7 @@ func (s replicaSet) rolledOut(v *fsm.State, now int64) bool {
 // rollout.steady. A draining one does not count, because it is no longer checked.
 func trustsStandIn(v *fsm.State, sv fsm.Service, now int64) bool {
 	newest, steady := sv.Newest(), false
-	if newest.Outcome != fsm.Rolling || needsSecondWait(sv) {
+	if newest.Outcome != fsm.Rolling || needsSecondWait(sv.Spec) {
 		return false
 	}
 	for _, row := range v.Rows(sv.Name) {
@@ -168,17 +168,16 @@ func trustsStandIn(v *fsm.State, sv fsm.Service, now int64) bool {
 	return steady
 }
 
-// needsSecondWait reports whether each updated row must be steady itself: its health says little about a new version,
+// needsSecondWait reports whether each updated row must be steady itself: its health says little,
 // the user has asked for caution, or it has data of its own.
-func needsSecondWait(sv fsm.Service) bool {
-	s := sv.Spec
+func needsSecondWait(s appspec.Spec) bool {
 	check := s.HealthType()
 	// Only the nodes know whether the image has a HEALTHCHECK, or the program of an optional command.
 	if check == appspec.HealthImage || health.HasOptionalCommand(s) {
 		check = cmp.Or(s.Health.Fallback, appspec.HealthNone)
 	}
-	isUnchecked := check == appspec.HealthNone && !sv.Newest().ProvenRestart
-	return isUnchecked || s.Rollout.Steady != 0 || s.Rollout.LimitsErrors() || s.HasScope(appspec.ScopeReplica)
+	return check == appspec.HealthNone || s.Rollout.Steady != 0 || s.Rollout.LimitsErrors() ||
+		s.HasScope(appspec.ScopeReplica)
 }
 
 // rollbackTarget returns the revision to roll back to: the newest good one, or else one that was
@@ -240,16 +239,13 @@ func rolloutFailure(v *fsm.State, sv fsm.Service, now int64) (reason string, bad
 			return withRowReason(v, fmt.Sprintf("%s/%d on %s: ", row.Service, row.Number, row.Node), row), true
 		case row.Proven && row.Failures > 0 && !row.ExitedCleanly():
 			crashes += row.Failures
-			if !row.Status && row.Since >= last.Since {
+			if !row.Status && row.Since >= last.Since && !isCrashExcused(v, sv, row) {
 				last = row
 			}
 		}
 	}
 
 	if crashes < crashLoopRestarts || last.Service == "" {
-		return "", false
-	}
-	if awaitedRestart(v, sv) != "" { // a stand-in may exit whenever that restart cuts its connections
 		return "", false
 	}
 
@@ -339,7 +335,7 @@ func upcomingRollout(v *fsm.State, sv fsm.Service, sched *scheduler, now int64) 
 		p.Reason += "; " + reason
 	}
 	obstacle := cmp.Or(s.silentNodeObstacle(v), s.replicaRolloutObstacle(v, now), s.readinessObstacle(),
-		s.imageObstacle(v), restartObstacle(v, sv))
+		s.imageObstacle(v), restartObstacle(v, sv, now))
 	if obstacle != "" {
 		p.Reason += "; " + obstacle
 	}

@@ -101,7 +101,7 @@ func (s *replicaSet) shouldDelayRenewal(v *fsm.State, row fsm.Container, now int
 	if row.Build != s.service.Newest().Build && judgeErrors(v, s.service, now).holds() {
 		return true // also an unhealthy row, for which a failing version would do no better
 	}
-	if row.Build != s.service.Newest().Build && awaitedRestart(v, s.service) != "" {
+	if servesOlderBuild && len(awaitedRestarts(v, s.service, now)) > 0 {
 		return true
 	}
 

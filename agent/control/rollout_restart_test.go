@@ -3,6 +3,7 @@ package control
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -45,6 +46,12 @@ func withChain(t *testing.T, level, length int, change func(*appspec.Spec), test
 
 func unchanged(*appspec.Spec) {}
 
+func stopFirst(s *appspec.Spec) { s.Rollout.Order = appspec.StopFirst }
+
+func withoutCheck(s *appspec.Spec) {
+	s.Health, s.Rollout.Order = appspec.Health{Type: appspec.HealthNone}, appspec.StartFirst
+}
+
 func allRolledOut(v *fsm.State) bool {
 	return !slices.ContainsFunc(v.Services, func(sv fsm.Service) bool { return sv.Newest().Outcome != fsm.Good })
 }
@@ -82,10 +89,27 @@ func (c chain) restartAll(check func(v *fsm.State)) time.Duration {
 func (c chain) crashAfter(v *fsm.State, name string, lifetime time.Duration) {
 	for _, row := range v.Rows(name) {
 		if row.Build == 2 && row.Status && nowMillis()-row.Since >= lifetime.Milliseconds() {
-			_, _ = c.Propose(c.t.Context(), fsm.Observe{Node: row.Node, Service: name, Number: row.Number,
-				Generation: row.Generation, Phase: fsm.Stopped, Reason: "exit code 3"})
+			c.crash(row)
 		}
 	}
+}
+
+func (c chain) crash(row fsm.Container) {
+	_, _ = c.Propose(c.t.Context(), fsm.Observe{Node: row.Node, Service: row.Service, Number: row.Number,
+		Generation: row.Generation, Phase: fsm.Stopped, Reason: "exit code 3"})
+}
+
+// wantUntouched fails unless the first container of a service still serves from before the restart.
+func (c chain) wantUntouched(v *fsm.State, name string) {
+	c.t.Helper()
+	if row, _ := v.Container(name, 1); row.Build != 1 || !v.InRotation(row) {
+		c.t.Fatalf("the working container was stopped: %+v", row)
+	}
+}
+
+func (c chain) stuckReason(name string) string {
+	v := c.View()
+	return StuckReason(v, c.service(name), UnplacedRows(v, nowMillis()), nowMillis())
 }
 
 func wantOneWait(t *testing.T, what string, took, wait time.Duration) {
@@ -98,10 +122,12 @@ func wantOneWait(t *testing.T, what string, took, wait time.Duration) {
 func TestChainWaitsOnce(t *testing.T) {
 	for name, change := range map[string]func(*appspec.Spec){
 		"start-first": unchanged,
-		"stop-first":  func(s *appspec.Spec) { s.Rollout.Order = appspec.StopFirst },
 		"replicas":    func(s *appspec.Spec) { s.Scale.Min = 3 },
-		"no check": func(s *appspec.Spec) {
-			s.Health, s.Rollout.Order = appspec.Health{Type: appspec.HealthNone}, appspec.StartFirst
+		"no check":    withoutCheck,
+		"a stop-first database": func(s *appspec.Spec) {
+			if s.Name == "s00" {
+				stopFirst(s)
+			}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -115,11 +141,14 @@ func TestChainWaitsOnce(t *testing.T) {
 
 				took := c.restartAll(func(v *fsm.State) {
 					for _, sv := range v.Services {
-						if n := len(v.Rotation(sv.Name)); n < sv.Spec.Scale.Min && name != "stop-first" {
+						if n := len(v.Rotation(sv.Name)); n < sv.Spec.Scale.Min && !v.ServiceStopsFirst(sv) {
 							t.Fatalf("%d containers of %s serve, want %d", n, sv.Name, sv.Spec.Scale.Min)
 						}
 					}
 				})
+				if name == "no check" { // after the stand-ins, the containers themselves wait together
+					took -= appspec.ProvenSteady
+				}
 				wantOneWait(t, "the restart", took, appspec.ProvenSteady)
 
 				for i, name := range c.names[1:] {
@@ -162,9 +191,7 @@ func TestRestartThatCrashesAfterASecondReplacesNothing(t *testing.T) {
 		c.restart("s00")
 		c.waitUntil(time.Minute, "the rollback", func(v *fsm.State) bool {
 			c.crashAfter(v, "s00", time.Second)
-			if row, _ := v.Container("s00", 1); row.Build != 1 || !v.InRotation(row) {
-				t.Fatalf("the working container was stopped: %+v", row)
-			}
+			c.wantUntouched(v, "s00")
 			return c.service("s00").Revisions[1].Outcome == fsm.Failed
 		})
 	})
@@ -187,9 +214,7 @@ func TestRestartWaitsForASlowDependency(t *testing.T) {
 					if exits && time.Since(began) < 10*time.Second {
 						c.crashAfter(v, "s01", 100*time.Millisecond)
 					}
-					if row, _ := v.Container("s01", 1); row.Build != 1 || !v.InRotation(row) {
-						t.Fatalf("the dependent was stopped first: %+v", row)
-					}
+					c.wantUntouched(v, "s01")
 					return time.Since(began) > 55*time.Second
 				})
 
@@ -227,8 +252,137 @@ func TestRestartWaitsForTheDependencyOfASkippedService(t *testing.T) {
 		c.mustPropose(fsm.StopService{Service: "s01", Stopped: true})
 		c.restart("s00")
 		c.restart("s02")
-		if got := awaitedRestart(c.View(), c.service("s02")); got != "s00" {
-			t.Errorf("s02 waits for the restart of %q, want s00", got)
+		if got := restartObstacle(c.View(), c.service("s02"), nowMillis()); !strings.HasSuffix(got, " s00") {
+			t.Errorf("s02 is %q, want a wait for s00", got)
+		}
+	})
+}
+
+func TestStandInDoesNotVouchForAContainerWithoutACheck(t *testing.T) {
+	withChain(t, fsm.NewestLevel, 1, withoutCheck, func(c chain) {
+		c.restart("s00")
+		c.waitUntil(time.Minute, "the end of the restart", func(v *fsm.State) bool {
+			if row, _ := v.Container("s00", 1); row.Build == 2 && row.Status && nowMillis()-row.Since >= 300 {
+				c.crash(row)
+			}
+			return c.service("s00").Revisions[1].Outcome != fsm.Rolling
+		})
+		if got := c.service("s00").Revisions[1].Outcome; got != fsm.Failed {
+			t.Errorf("outcome = %s, want %s", got, fsm.Failed)
+		}
+	})
+}
+
+func TestRestartKeepsItsContainersWhileItsDependencyIsDown(t *testing.T) {
+	for name, change := range map[string]func(*appspec.Spec){"start-first": unchanged, "stop-first": stopFirst} {
+		t.Run(name, func(t *testing.T) {
+			withDatabase := func(s *appspec.Spec) {
+				change(s)
+				if s.Name == "s00" {
+					stopFirst(s)
+				}
+			}
+
+			withChain(t, fsm.NewestLevel, 2, withDatabase, func(c chain) {
+				c.restart("s00")
+				c.restart("s01")
+				began := time.Now()
+				c.waitUntil(time.Minute, "the dependency has crashed for a while", func(v *fsm.State) bool {
+					row, _ := v.Container("s00", 1)
+					if row.Status && row.Since > began.UnixMilli() && nowMillis()-row.Since >= 1000 {
+						c.crash(row)
+					}
+					c.wantUntouched(v, "s01")
+					return time.Since(began) > 30*time.Second
+				})
+				if got := c.stuckReason("s01"); !strings.Contains(got, "it waits for s00") {
+					t.Errorf("s01 is stuck for the reason %q, want s00", got)
+				}
+
+				c.waitUntil(2*time.Minute, "the restart goes on", allRolledOut)
+			})
+		})
+	}
+}
+
+func TestStandInMayExitWheneverItsDependencyReplacesAContainer(t *testing.T) {
+	for _, policy := range []string{"", appspec.RestartNo, "on-failure:1"} {
+		for _, condition := range []string{appspec.ConditionHealthy, appspec.ConditionStarted} {
+			t.Run(policy+" "+condition, func(t *testing.T) {
+				change := func(s *appspec.Spec) {
+					if s.Name == "s00" {
+						s.Rollout.Steady = appspec.Duration(10 * time.Second)
+						return
+					}
+					s.Restart, s.DependsOn["s00"] = policy, condition
+				}
+
+				withChain(t, fsm.NewestLevel, 2, change, func(c chain) {
+					c.restart("s00")
+					c.restart("s01")
+					c.waitUntil(time.Minute, "the dependency's restart", func(v *fsm.State) bool {
+						c.crashAfter(v, "s01", 100*time.Millisecond)
+						return c.service("s00").Newest().Outcome == fsm.Good
+					})
+
+					c.waitUntil(2*time.Minute, "the restart", allRolledOut)
+					if got := c.service("s01").Revisions[1]; got.Outcome != fsm.Good {
+						t.Errorf("the restart is %s (%s), want it good", got.Outcome, got.Reason)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestRestartFailsIfItStillCrashesAfterThatOfItsDependency(t *testing.T) {
+	withChain(t, fsm.NewestLevel, 2, unchanged, func(c chain) {
+		c.restart("s00")
+		c.restart("s01")
+		c.waitUntil(15*time.Second, "the rollback", func(v *fsm.State) bool {
+			c.crashAfter(v, "s01", 100*time.Millisecond)
+			c.wantUntouched(v, "s01")
+			return c.service("s01").Revisions[1].Outcome == fsm.Failed
+		})
+	})
+}
+
+func TestRestartReplacesAContainerThatDoesNotServeWithoutWaiting(t *testing.T) {
+	change := func(s *appspec.Spec) {
+		if s.Name == "s00" {
+			s.Rollout.Steady = appspec.Duration(time.Minute)
+		}
+	}
+
+	withChain(t, fsm.NewestLevel, 2, change, func(c chain) {
+		c.restart("s00")
+		c.restart("s01")
+		c.waitUntil(30*time.Second, "the replacement", func(v *fsm.State) bool {
+			row, _ := v.Container("s01", 1)
+			if row.Build == 1 && row.Status {
+				c.crash(row)
+			}
+			return row.Build == 2
+		})
+	})
+}
+
+func TestRestartBehindAStuckRestartIsStuck(t *testing.T) {
+	withChain(t, fsm.NewestLevel, 3, unchanged, func(c chain) {
+		for _, name := range c.names {
+			c.restart(name)
+		}
+		c.waitUntil(time.Second, "all stand-ins serve", func(v *fsm.State) bool {
+			return v.AllowsDependents(c.service("s02"))
+		})
+		if got := c.stuckReason("s02"); got != "" {
+			t.Errorf("s02 is stuck for the reason %q, want none", got)
+		}
+
+		unplaced := map[string]fsm.Container{"s00": {Reason: "node b is down"}}
+		got := StuckReason(c.View(), c.service("s02"), unplaced, nowMillis())
+		if want := "it waits for s00: node b is down"; got != want {
+			t.Errorf("s02 is stuck for the reason %q, want %q", got, want)
 		}
 	})
 }

@@ -60,10 +60,14 @@ func (s stuckSearch) ownReason(sv fsm.Service) string {
 // dependencyReason names a stuck service that sv waits for, directly or through others.
 func (s stuckSearch) dependencyReason(sv fsm.Service) string {
 	v := s.view
-	if s.visited[sv.Name] || !v.AwaitsDependency(sv) {
+	if s.visited[sv.Name] {
 		return ""
 	}
 	s.visited[sv.Name] = true
+
+	if reason := s.restartReason(sv); reason != "" || !v.AwaitsDependency(sv) {
+		return reason
+	}
 
 	for _, name := range slices.Sorted(maps.Keys(sv.Spec.DependsOn)) {
 		dependency, exists := v.Service(name)
@@ -73,6 +77,23 @@ func (s stuckSearch) dependencyReason(sv fsm.Service) string {
 
 		if reason := cmp.Or(s.ownReason(dependency), s.crashLoopReason(sv, dependency)); reason != "" {
 			return fmt.Sprintf("it waits for %s: %s", name, reason)
+		}
+		if reason := s.dependencyReason(dependency); reason != "" {
+			return reason
+		}
+	}
+	return ""
+}
+
+// restartReason is dependencyReason for the restarts that sv waits for.
+func (s stuckSearch) restartReason(sv fsm.Service) string {
+	for _, restart := range awaitedRestarts(s.view, sv, s.now) {
+		dependency := restart.Service
+		if reason := s.ownReason(dependency); reason != "" {
+			return fmt.Sprintf("it waits for %s: %s", dependency.Name, reason)
+		}
+		if restart.Revision.Outcome == fsm.Failed {
+			return "it waits for " + dependency.Name + ": its restart has failed, and no container stays healthy"
 		}
 		if reason := s.dependencyReason(dependency); reason != "" {
 			return reason
