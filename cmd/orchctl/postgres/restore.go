@@ -155,7 +155,7 @@ func (o *restoreOptions) restoreApp(p *installation) error {
 		return err
 	}
 	restore := inService(dbService, "member", "restore")
-	done := await.StepNamed(p.Session, "the primary is restoring the dump")
+	done := await.StepWithOutput(p.Session, "the primary is restoring the dump")
 	restoreErr := p.stream(p.ctx, "restore app", restore, o.file, p.progress)
 	done()
 	if restoreErr != nil {
@@ -261,7 +261,7 @@ func (p *installation) load(source dumpSource, args ...string) error {
 
 	// cat reads the rest, so that the source does not end with an error.
 	command := append([]string{"sh", "-c", `databases "$@" && cat >/dev/null`, "sh"}, args...)
-	reported := await.StepNamed(p.Session, "the primary is loading the dump")
+	reported := await.StepWithOutput(p.Session, "the primary is loading the dump")
 	err := p.stream(ctx, "load the dump", p.onPrimary(command...), dump, p.progress)
 	reported()
 	select {

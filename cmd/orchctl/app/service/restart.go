@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -113,20 +114,30 @@ func (a invocation) onlyRunning(cmd *cobra.Command, stages [][]string) (running 
 func (a invocation) restartStages(cmd *cobra.Command, stages [][]string, why string, wait time.Duration) error {
 	var rollouts []*await.Rollout
 	remaining := len(stages)
-	return selection.UntilFailure(stages, "restarted", func(services []string) error {
+	err := selection.UntilFailure(stages, "restarted", func(services []string) error {
 		remaining--
 		started, err := a.requestRestarts(cmd, services, why, wait)
+		rollouts = append(slices.DeleteFunc(rollouts, (*await.Rollout).Reported), started...)
 		if cli.IsOutage(err) { // a wait would be in vain
 			return err
 		}
 
-		rollouts = slices.DeleteFunc(rollouts, func(r *await.Rollout) bool { return !r.Continues() })
-		rollouts = append(rollouts, started...)
 		for _, r := range rollouts {
 			r.HasNextStage = remaining > 0 && err == nil
 		}
 		return errors.Join(err, deployment.WaitForRollouts(a.Invocation, cmd, rollouts, wait))
 	})
+
+	var continuing []string
+	for _, r := range rollouts {
+		if !r.Reported() {
+			continuing = append(continuing, r.Service)
+		}
+	}
+	if err == nil || len(continuing) == 0 || len(slices.Concat(stages...)) == 1 {
+		return err
+	}
+	return fmt.Errorf("%w\nrequested, and continues in the cluster: %s", err, strings.Join(continuing, ", "))
 }
 
 // requestRestarts returns the rollouts to wait for, also with an error.

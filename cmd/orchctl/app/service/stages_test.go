@@ -63,7 +63,8 @@ func TestStartFailsIfAnEarlierStageCrashesMeanwhile(t *testing.T) {
 		return false
 	})
 
-	clitest.WantRejected(t, "start -p shop --wait 3s", "service db has no healthy container", "exit code 3")
+	clitest.WantRejected(t, "start -p shop --wait 3s", "service db has no container that has stayed healthy",
+		"exit code 3")
 }
 
 func TestRestartGoesOnOnceTheDependencyServesAgain(t *testing.T) {
@@ -108,5 +109,6 @@ func TestRestartFailsIfAnEarlierStageFailsMeanwhile(t *testing.T) {
 		return false
 	})
 
-	clitest.WantRejected(t, "restart -p shop --wait 20s", "service db: revision 2 failed")
+	clitest.WantRejected(t, "restart -p shop --wait 20s", "service db: revision 2 failed",
+		"requested, and continues in the cluster: web")
 }

@@ -113,7 +113,7 @@ func (a Commands) Start() *cobra.Command {
 that it depends on. A service that has completed does not run again.
 
 The command succeeds once a container of each service has stayed healthy for 2s, or for
-rollout.steady if the service sets that.`,
+rollout.steady if the service sets that and was stopped.`,
 		Example: "  orchctl start db\n  orchctl start db --wait 20m\n  orchctl start -p shop-staging",
 	}
 	await.AddFlag(cmd, &wait, 5*time.Minute, "one container has stayed healthy")
@@ -131,7 +131,7 @@ rollout.steady if the service sets that.`,
 
 // startStages starts each stage once the one before is healthy. All services then have to stay healthy, together.
 func (a invocation) startStages(cmd *cobra.Command, stages [][]string, wait time.Duration) (err error) {
-	const failure = "has no healthy container"
+	const failure = "has no container that has stayed healthy"
 	starts := await.Starts{}
 	unchanged := map[string]bool{}
 	var started []string
@@ -157,6 +157,12 @@ func (a invocation) startStages(cmd *cobra.Command, stages [][]string, wait time
 			return err
 		}
 		started = append(started, stage.requested...)
+	}
+
+	for _, name := range started {
+		if !unchanged[name] {
+			starts.ApplySteady(name)
+		}
 	}
 
 	started, steadyErr := a.waitForServices(cmd, started, starts.Steady, wait, failure)

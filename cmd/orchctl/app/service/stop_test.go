@@ -50,7 +50,7 @@ func TestStopAndStartWaitForContainers(t *testing.T) {
 
 	clitest.WantOutput(t, "start db --wait 0", "is starting")
 	c.Start("db", 1, "n2")
-	clitest.WantRejected(t, "start db --wait 200ms", "no healthy container")
+	clitest.WantRejected(t, "start db --wait 200ms", "no container that has stayed healthy")
 	c.Commit(fsm.SetStatus{Row: c.Row("db", 1).Row(), Status: true, Reason: "healthy"})
 	clitest.WantOutput(t, "start db", "service db is running")
 }

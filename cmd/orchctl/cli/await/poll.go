@@ -33,6 +33,18 @@ func pollDelay(elapsed, lastPoll time.Duration) time.Duration {
 // ErrTimedOut is wrapped in the error of a poll that has reached its limit.
 var ErrTimedOut = errors.New("timed out")
 
+// unfinishedError ends a poll before its operation has ended.
+type unfinishedError struct {
+	cause   error
+	pending string
+}
+
+func (e unfinishedError) Error() string {
+	return fmt.Sprintf("%v; the operation continues in the cluster (%s)", e.cause, e.pending)
+}
+
+func (e unfinishedError) Unwrap() error { return e.cause }
+
 // AddFlag adds --wait to a command. Its help ends with until.
 func AddFlag(cmd *cobra.Command, wait *time.Duration, defaultWait time.Duration, until string) {
 	cmd.Flags().DurationVar(wait, "wait", defaultWait, "How long to wait until "+until+" (0 to return immediately)")
@@ -113,10 +125,9 @@ func pollQuietly[T any](parent context.Context, session *cli.Session, c *api.Cli
 		case <-time.After(pollDelay(time.Since(start), time.Since(attemptStart))):
 		case <-ctx.Done():
 			if parent.Err() != nil {
-				return fmt.Errorf("the wait was interrupted; the operation continues in the cluster (%s)", pending)
+				return unfinishedError{errors.New("the wait was interrupted"), pending}
 			}
-			return fmt.Errorf("%w after --wait %s; the operation continues in the cluster (%s)",
-				ErrTimedOut, appspec.FormatDuration(limit), pending)
+			return unfinishedError{fmt.Errorf("%w after --wait %s", ErrTimedOut, appspec.FormatDuration(limit)), pending}
 		}
 	}
 }

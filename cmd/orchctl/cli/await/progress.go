@@ -58,6 +58,10 @@ type Progress struct {
 	drawn int                        // lines that are on the terminal
 	frame string                     // their text
 
+	// requests are muted while a frame is drawn, because a report below the frame would keep it from being erased.
+	requests *api.Sequence
+	unmute   func()
+
 	// width is that of a terminal that gets the lines of a log, but their repetitions in a status line.
 	width     func() int
 	hasStatus bool // that line is on the terminal
@@ -77,8 +81,8 @@ func NewProgress(session *cli.Session) *Progress {
 // output must go through the session that it returns.
 func newProgressInPlace(session *cli.Session) (*Progress, *cli.Session) {
 	p, shared := NewProgress(session), *session
-	// What goes into a pipe may reach the terminal at any moment, and would be overwritten.
-	if cli.IsTerminal(session.Stdout) && canRedraw(session.Stderr) {
+	p.requests = session.Requests
+	if canRedraw(session) {
 		p.size = func() (int, int) { return terminalSize(session.Stderr) }
 	}
 	shared.Stdout, shared.Stderr = erasingWriter{p, session.Stdout}, erasingWriter{p, session.Stderr}
@@ -89,7 +93,7 @@ func newProgressInPlace(session *cli.Session) (*Progress, *cli.Session) {
 // start of that line, so other output overwrites it and is never lost.
 func newProgressWithStatus(session *cli.Session) *Progress {
 	p := NewProgress(session)
-	if canRedraw(session.Stderr) {
+	if canRedraw(session) {
 		p.width = func() int {
 			width, _ := terminalSize(session.Stderr)
 			return width
@@ -98,7 +102,11 @@ func newProgressWithStatus(session *cli.Session) *Progress {
 	return p
 }
 
-func canRedraw(w io.Writer) bool { return cli.IsTerminal(w) && os.Getenv("TERM") != "dumb" }
+// canRedraw reports whether the command has a terminal to itself. The next program in a pipeline may print there at any
+// moment, such as a prompt for a password, which would be overwritten.
+func canRedraw(session *cli.Session) bool {
+	return cli.IsTerminal(session.Stdout) && cli.IsTerminal(session.Stderr) && os.Getenv("TERM") != "dumb"
+}
 
 func terminalSize(terminal io.Writer) (width, height int) {
 	width, height, err := term.GetSize(int(terminal.(*os.File).Fd()))
@@ -210,6 +218,9 @@ func (p *Progress) draw(lines []progressLine) {
 		p.erase()
 		fmt.Fprint(p.out, "\x1b[?7l"+frame+"\x1b[?7h") // without wrapping, because a character may be two columns wide
 		p.drawn, p.frame = len(lines), frame
+		if p.drawn > 0 {
+			p.unmute = p.requests.Mute()
+		}
 	}
 }
 
@@ -220,6 +231,7 @@ func (p *Progress) erase() {
 	}
 	if p.drawn > 0 {
 		fmt.Fprintf(p.out, "\r\x1b[%dA\x1b[J", p.drawn)
+		p.unmute()
 	}
 	p.drawn, p.frame = 0, ""
 }

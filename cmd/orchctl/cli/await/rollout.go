@@ -43,6 +43,7 @@ type Rollout struct {
 	readAt   time.Time          // when the history was read
 	readWith rolloutSummary     // what the overview said then
 	handedOn bool               // it was left to a later wait
+	reported bool               // a wait has reported its success, or why it does not succeed
 	rolling  bool               // it was seen in progress
 	finished bool
 	inDoubt  bool // it fails most of its requests, but they are too few for a verdict
@@ -59,8 +60,8 @@ type Rollout struct {
 // Finished reports whether Revisions has said that the rollout finished.
 func (w *Rollout) Finished() bool { return w.finished }
 
-// Continues reports whether the last wait has left the rollout to a later one; see HasNextStage.
-func (w *Rollout) Continues() bool { return w.handedOn }
+// Reported reports whether a wait has said that the rollout succeeded, or why it does not.
+func (w *Rollout) Reported() bool { return w.reported }
 
 // InDoubt reports whether Requests has warned that the version fails.
 func (w *Rollout) InDoubt() bool { return w.inDoubt }
@@ -75,7 +76,7 @@ func Revisions(ctx context.Context, session *cli.Session, c *api.Client, watches
 }
 
 func withoutContinuing(watches []*Rollout) []*Rollout {
-	return slices.DeleteFunc(slices.Clone(watches), (*Rollout).Continues)
+	return slices.DeleteFunc(slices.Clone(watches), func(w *Rollout) bool { return w.handedOn })
 }
 
 // allowsNextStage reports whether a wait may end although the rollout has not.
@@ -120,6 +121,7 @@ func RolledOut(ctx context.Context, session *cli.Session, c *api.Client, watches
 		for i, w := range watches {
 			s := watchService(o, w.Service)
 			text, err := checkRollout(ctx, session, c, w, s.withoutSkippedStops())
+			w.reported = err != nil || text == ""
 			if err != nil { // the poll may look again, and must not report a finished rollout twice
 				watches = append(unfinished, watches[i:]...)
 				pending = append(pending, progressLine{text: "the node has not confirmed the change yet"})

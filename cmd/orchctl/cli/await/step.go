@@ -1,6 +1,7 @@
 package await
 
 import (
+	"io"
 	"sync"
 	"time"
 
@@ -23,6 +24,13 @@ func Step(session *cli.Session, describe func() string) (done func()) {
 // StepNamed is Step with a fixed text.
 func StepNamed(session *cli.Session, text string) (done func()) {
 	return Step(session, func() string { return text })
+}
+
+// StepWithOutput is StepNamed for a step that prints meanwhile. A status line would mix with that output.
+func StepWithOutput(session *cli.Session, text string) (done func()) {
+	plain := *session
+	plain.Stdout = io.Discard // not a terminal
+	return StepNamed(&plain, text)
 }
 
 // Report shows what describe returns, from stepDelay on and until done is called. It skips an empty text.

@@ -113,31 +113,99 @@ func TestTerminalRepeatsAWaitInOneLine(t *testing.T) {
 	})
 }
 
+// runningServices returns a cluster in which each service has one healthy container.
+func runningServices(steady time.Duration, names ...string) api.Overview {
+	o := api.Overview{Services: map[string]api.ServiceSettings{}}
+	for _, name := range names {
+		o.Services[name] = api.ServiceSettings{Steady: appspec.Duration(steady)}
+		row := api.Row{Service: name, Number: 1, Port: 8000, Status: true, Phase: fsm.Running}
+		o.Containers = append(o.Containers, row)
+	}
+	return o
+}
+
 func TestStartedServicesStayHealthyTogether(t *testing.T) {
-	for steady, want := range map[time.Duration]time.Duration{
-		0: appspec.ProvenSteady, 10 * time.Second: 10 * time.Second, time.Hour: 30 * time.Second,
+	const second = time.Second
+	for name, tt := range map[string]struct {
+		steady, healthyAfter, want time.Duration
+		wasRunning                 bool
+	}{
+		"by default":             {want: 2 * second},
+		"with steady":            {steady: 10 * second, want: 10 * second},
+		"already running":        {steady: 10 * second, wasRunning: true, want: 2 * second},
+		"steady beyond --wait":   {steady: time.Hour, want: 54 * second},
+		"a slow start":           {steady: time.Hour, healthyAfter: 40 * second, want: 54 * second},
+		"healthy near the limit": {steady: time.Hour, healthyAfter: 55 * second, want: 57 * second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			o := api.Overview{Services: map[string]api.ServiceSettings{}}
+			starts := Starts{}
 			var names []string
 			for i := range 30 {
-				name := fmt.Sprint("s", i)
-				names = append(names, name)
-				o.Services[name] = api.ServiceSettings{Steady: appspec.Duration(steady)}
-				row := api.Row{Service: name, Port: 8000, Status: true, Phase: fsm.Running}
-				o.Containers = append(o.Containers, row)
+				names = append(names, fmt.Sprint("s", i))
+				if !tt.wasRunning {
+					starts.ApplySteady(names[i])
+				}
 			}
-			session, c, _ := fakeNode(func(*http.Request) any { return o }).connect()
 
 			began := time.Now()
-			for name, err := range (Starts{}).Steady(t.Context(), session, c, names, time.Minute) {
-				t.Errorf("service %s: %v", name, err)
+			session, c, _ := fakeNode(func(*http.Request) any {
+				o := runningServices(tt.steady, names...)
+				for i := range o.Containers {
+					o.Containers[i].Status = time.Since(began) >= tt.healthyAfter
+				}
+				return o
+			}).connect()
+
+			if failures := starts.Steady(t.Context(), session, c, names, time.Minute); len(failures) > 0 {
+				t.Errorf("%s: %v", name, failures["s0"])
 			}
-			if waited := time.Since(began).Truncate(time.Second); waited != want {
-				t.Errorf("with steady %s: waited %s of virtual time, want %s", steady, waited, want)
+			if waited := time.Since(began).Truncate(second); waited != tt.want {
+				t.Errorf("%s: waited %s of virtual time, want %s", name, waited, tt.want)
 			}
 		})
 	}
+}
+
+func TestShortWaitDoesNotHideAnEarlyCrash(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		session, c, _ := fakeNode(func(*http.Request) any { return runningServices(time.Minute, "web") }).connect()
+		starts := Starts{}
+		starts.ApplySteady("web")
+		wantError(t, starts.Steady(t.Context(), session, c, []string{"web"}, time.Second)["web"], "must stay healthy")
+	})
+}
+
+func TestTimeoutGivesEachServiceItsOwnReason(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		names := []string{"db", "web"}
+		session, c, _ := fakeNode(func(*http.Request) any { return runningServices(0, names...) }).connect()
+
+		failures := Starts{}.Steady(t.Context(), session, c, names, time.Second)
+		for _, name := range names {
+			wantError(t, failures[name], "--wait 1s; the operation continues in the cluster ("+name+"/1 ")
+		}
+	})
+}
+
+func TestSlowRequestPrintsNothingBelowAFrame(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		session, c, out := fakeNode(func(*http.Request) any {
+			time.Sleep(5 * time.Second)
+			return struct{}{}
+		}).connect()
+		progress, _ := newProgressInPlace(session)
+		progress.size = func() (int, int) { return 80, 24 }
+
+		progress.update([]progressLine{{subject: "db", text: "starting"}})
+		c.Status(t.Context())
+		progress.erase()
+		c.Status(t.Context())
+
+		before, after, _ := strings.Cut(out.String(), "\x1b[J")
+		if strings.Contains(before, "waiting") || !strings.Contains(after, "waiting") {
+			t.Errorf("output = %q, want a report only of the request after the frame", out)
+		}
+	})
 }
 
 func TestPollOfAnUnchangedRolloutRarelyReadsItsHistory(t *testing.T) {

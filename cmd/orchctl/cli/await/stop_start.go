@@ -40,7 +40,8 @@ func pollServices(ctx context.Context, session *cli.Session, c *api.Client, name
 	deadline, fetch := time.Now().Add(limit), (*api.Client).Overview
 
 	for len(waiting) > 0 {
-		var failed string
+		var failed, summary string
+		reasons := map[string]string{} // by service
 		err := PollUntil(ctx, session, c, deadline, limit, fetch, func(o api.Overview) (string, error) {
 			var first string
 			failed = ""
@@ -55,10 +56,20 @@ func pollServices(ctx context.Context, session *cli.Session, c *api.Client, name
 					continue
 				}
 				first = cmp.Or(first, pending)
+				reasons[waiting[i]] = pending
 				i++
 			}
-			return withOthers(first, len(waiting)-1), nil
+			summary = withOthers(first, len(waiting)-1)
+			return summary, nil
 		})
+
+		unfinished, ok := errors.AsType[unfinishedError](err)
+		if ok && unfinished.pending == summary { // and not a node that has stopped responding
+			for _, name := range waiting {
+				failures[name] = unfinishedError{unfinished.cause, reasons[name]}
+			}
+			break
+		}
 
 		isShared := failed == "" || errors.Is(err, ErrTimedOut) || ctx.Err() != nil
 		waiting = slices.DeleteFunc(waiting, func(name string) bool {
@@ -93,19 +104,27 @@ type Starts map[string]*startWatch
 func (s Starts) Healthy(ctx context.Context, session *cli.Session, c *api.Client, names []string,
 	limit time.Duration) map[string]error {
 	return pollServices(ctx, session, c, names, limit, func(service watchedService) (string, error) {
-		return s.watch(service.name).checkFor(service, 0)
+		return s.watch(service.name).checkFor(service, steadyRule{})
 	})
 }
 
-// Steady is Healthy, but the container must stay so for rollout.steady. That takes at most half of the limit,
-// which would otherwise end every wait for a service with a long rollout.steady.
+// Steady is Healthy, but the container must stay so for appspec.ProvenSteady, or as ApplySteady says.
 func (s Starts) Steady(ctx context.Context, session *cli.Session, c *api.Client, names []string,
 	limit time.Duration) map[string]error {
+	cutoff := time.Now().Add(limit - limit/10)
 	return pollServices(ctx, session, c, names, limit, func(service watchedService) (string, error) {
+		watch := s.watch(service.name)
 		steady := time.Duration(service.cluster.Services[service.name].Steady)
-		return s.watch(service.name).checkFor(service, cmp.Or(min(steady, limit/2), appspec.ProvenSteady))
+		if steady == 0 || !watch.usesSteady {
+			return watch.check(service)
+		}
+		return watch.checkFor(service, steadyRule{min(steady, appspec.ProvenSteady), steady, cutoff})
 	})
 }
+
+// ApplySteady makes Steady wait for the rollout.steady that a service sets. The wait is cut short shortly before the
+// limit, which would otherwise fail every service with a long rollout.steady.
+func (s Starts) ApplySteady(name string) { s.watch(name).usesSteady = true }
 
 // Completed reports whether a wait has ended because all containers of a service have completed.
 func (s Starts) Completed(name string) bool { return s.watch(name).completed }
@@ -146,6 +165,18 @@ type startWatch struct {
 	healthySince map[rowGeneration]time.Time
 	stuck        stuckTimer
 	completed    bool
+	usesSteady   bool // see ApplySteady
+}
+
+// steadyRule says how long a container must stay healthy: for least in any case, and for wanted until cutoff.
+type steadyRule struct {
+	least, wanted time.Duration
+	cutoff        time.Time
+}
+
+func (r steadyRule) timeLeft(healthySince time.Time) time.Duration {
+	healthyFor := time.Since(healthySince)
+	return max(r.least-healthyFor, min(r.wanted-healthyFor, time.Until(r.cutoff)))
 }
 
 type rowGeneration struct {
@@ -159,12 +190,12 @@ func newStartWatch() *startWatch {
 
 // check is checkFor with the default time.
 func (w *startWatch) check(s watchedService) (pending string, err error) {
-	return w.checkFor(s, appspec.ProvenSteady)
+	return w.checkFor(s, steadyRule{least: appspec.ProvenSteady})
 }
 
-// checkFor returns what is pending until one container has been healthy for steady or all have completed, or why that
-// is not to be expected.
-func (w *startWatch) checkFor(s watchedService, steady time.Duration) (pending string, err error) {
+// checkFor returns what is pending until one container has been healthy for long enough or all have completed, or why
+// that is not to be expected.
+func (w *startWatch) checkFor(s watchedService, steady steadyRule) (pending string, err error) {
 	if err := s.checkIntent(wantRunning); err != nil {
 		return "", err
 	}
@@ -174,7 +205,7 @@ func (w *startWatch) checkFor(s watchedService, steady time.Duration) (pending s
 		key := rowGeneration{row.Number, row.Generation}
 		if row.Status && row.Phase == fsm.Running {
 			w.healthySince[key] = cmp.Or(w.healthySince[key], time.Now())
-			left := steady - time.Since(w.healthySince[key])
+			left := steady.timeLeft(w.healthySince[key])
 			if left <= 0 {
 				return "", nil
 			}
