@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"orch/scripts/test/machines"
+	"orch/scripts/testkit/testcluster"
 	"orch/scripts/testkit/testutil"
 )
 
@@ -74,7 +75,7 @@ func (s *bareScenario) run(host, script string, want ...string) string {
 			s.t.Errorf("the output lacks %q", text)
 		}
 	}
-	return string(out)
+	return testcluster.WithoutSlowRequests(string(out))
 }
 
 // eventually repeats a script until it succeeds, and returns its output.

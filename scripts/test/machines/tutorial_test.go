@@ -140,7 +140,7 @@ func (s *tutorialRun) typeCommand(step tutorialStep) error {
 	if login := previewLoginRE.FindSubmatch(out); login != nil {
 		s.previewPassword = string(login[1])
 	}
-	if !showsOutput(step.output, string(out)) {
+	if !showsOutput(step.output, testcluster.WithoutSlowRequests(string(out))) {
 		return fmt.Errorf("%s: %w:\n%s", step.command, errOtherOutput, strings.Join(step.output, "\n"))
 	}
 	return nil

@@ -160,7 +160,7 @@ func Docker(ctx context.Context, args ...string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("docker %s: %w: %s", strings.Join(args, " "), err, bytes.TrimSpace(out))
 	}
-	return strings.TrimSpace(string(out)), nil
+	return strings.TrimSpace(WithoutSlowRequests(string(out))), nil // exec may run orchctl
 }
 
 // ContainerID returns the ID of a row's container, which it finds by the published address.

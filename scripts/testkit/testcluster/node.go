@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -265,7 +266,7 @@ func (n *Node) orchctl() string {
 	return cmp.Or(n.Orchctl, filepath.Join(n.cluster.Binaries.Dir, "orchctl"))
 }
 
-// Ctl runs orchctl against this node and returns what it printed.
+// Ctl runs orchctl against this node and returns what it printed; see WithoutSlowRequests.
 func (n *Node) Ctl(ctx context.Context, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, n.orchctl(), append([]string{"--addr", n.Socket}, args...)...)
 	cmd.Dir = n.WorkDir
@@ -273,8 +274,14 @@ func (n *Node) Ctl(ctx context.Context, args ...string) (string, error) {
 	if err != nil {
 		return string(out), fmt.Errorf("orchctl %s on %s: %w: %s", strings.Join(args, " "), n.ID, err, out)
 	}
-	return string(out), nil
+	return WithoutSlowRequests(string(out)), nil
 }
+
+var slowRequestRE = regexp.MustCompile(`(?m)^waiting( \(\w+\))?: (the node (at|is) .*|the cluster has no leader)\n`)
+
+// WithoutSlowRequests removes what orchctl prints about a request that takes long. On a busy machine, any command may
+// print that beside its result. The progress of rollouts and other operations stays.
+func WithoutSlowRequests(output string) string { return slowRequestRE.ReplaceAllString(output, "") }
 
 // Join joins this node to the cluster of via, using via's token, and returns orchctl's output.
 func (n *Node) Join(ctx context.Context, via *Node) (string, error) {
