@@ -425,7 +425,7 @@ bench-traffic: ## Compare real servers under bad traffic with nginx and HAProxy 
 		-case '$(CASE)' -server '$(SERVER)' -proxy '$(PROXY)' $(ARGS)
 
 .PHONY: bench-everyday
-bench-everyday: ## Compare everyday commands with Compose 2, at two sizes; needs root (CASE=flat,many/history AGAINST=)
+bench-everyday: ## Compare everyday commands with Compose 2, at two sizes; needs root and mmdebstrap (CASE=flat,many/history AGAINST=)
 	@$(GO) build -o bin/bench-everyday ./scripts/bench/everyday
 	@exec bin/bench-everyday -case '$(CASE)' -against '$(AGAINST)' $(ARGS)
 

@@ -25,7 +25,7 @@ type step struct {
 	target        target
 
 	// first and rest are the versions to write into the project before the step: that of the first service, and
-	// that of all others. The first service must serve its version afterwards.
+	// that of all others. The first and the last service must serve theirs afterwards.
 	first, rest  string
 	underTraffic bool
 	onlyReads    bool
@@ -51,6 +51,7 @@ var (
 	start = step{name: "start", orch: command("start"), compose: command("start"), target: same}
 	down  = step{name: "down", orch: command("down --yes"), compose: command("down"), target: same}
 
+	runOnce = step{name: "run", orch: command("run s0 -- true"), compose: command("run --rm -T s0 true")}
 	deploy  = step{orch: apply, compose: up, first: "1", rest: "1"}
 	fillLog = step{orch: printLines, compose: printLines}
 	idle    = step{name: "idle", orch: stayIdle, target: target{coreShare: 0.05}}
@@ -73,16 +74,19 @@ var (
 		read("dashboard-history", getFromDashboard("/api/v1/projects/PROJECT/deployments"), nil),
 		read("dashboard-traffic", getFromDashboard("/api/v1/projects/PROJECT/traffic"), nil),
 	}
-	mountSteps = []step{firstApply, unchanged, update("update-file", "2", "1")}
+	updateFile = step{name: "update-file", orch: apply, compose: command("up --detach --wait --force-recreate"),
+		target: twice, first: "2", rest: "2", underTraffic: true}
+	mountSteps = []step{firstApply, unchanged, updateFile}
 )
 
 // allCases ends with the longest cases, so that a run that is cut short has most rows.
 var allCases = []benchCase{
-	{name: "flat", size: 2, unit: "services", shape: flat, steps: slices.Concat(changes, reads, lifecycle)},
-	{name: "many", size: 20, unit: "services", shape: portless, onProcesses: true,
+	{name: "flat", size: 2, unit: "services", shape: flat, steps: slices.Concat(changes, reads, []step{runOnce, idle}, lifecycle)},
+	{name: "many", size: 20, unit: "services", shape: flat, onProcesses: true,
 		steps: slices.Concat(changes, reads, requests, []step{idle}, lifecycle)},
 	{name: "defaults", size: 3, unit: "chained services", shape: chainWithDefaults, onlySmall: true, steps: []step{
-		firstApply.waiting(10 * time.Second), restart.waiting(2 * time.Second), stop, start.waiting(2 * time.Second),
+		firstApply.waiting(10 * time.Second), updateOne.waiting(10 * time.Second), updateEvery.waiting(10 * time.Second),
+		rollback, restart.waiting(2 * time.Second), stop, start.waiting(2 * time.Second),
 	}},
 	{name: "mount", size: 100, large: 10_000, unit: "files", shape: wideMount, steps: mountSteps},
 	{name: "logs", size: 10_000, unit: "lines", shape: single, steps: []step{

@@ -24,7 +24,8 @@ CPU time may grow no faster than the size. Reads are medians of %d runs.
 Services set rollout.steady to %s, because the targets leave out that one wait; the case "defaults" includes it.
 They have no healthcheck, so Compose only waits until they run. Its "up" has --wait; "start" and "restart" lack it.
 The cases "many" and "graph" run on the process engine, without Compose.
-In update-file, Compose replaces nothing, because its container sees the changed file at once.
+Under orch, each container has a published port. Under Compose none has, and no traffic is sent.
+In update-file, Compose gets --force-recreate. Without it, its container would see the file and keep running.
 
 `
 
@@ -57,7 +58,8 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return err
 	}
 
-	fmt.Fprintln(os.Stderr, "building the programs")
+	useLocalDocker()
+	fmt.Fprintln(os.Stderr, "building the programs; the first run also downloads Compose from Debian")
 	b := &bench{config: cfg, table: &table{out: out}}
 	defer b.removePrograms()
 	if err := b.buildPrograms(ctx); err != nil {
@@ -72,6 +74,16 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		}
 	}
 	return b.table.printGaps()
+}
+
+// useLocalDocker keeps the user's Compose files and Docker context out of the run.
+func useLocalDocker() {
+	for _, variable := range os.Environ() {
+		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "COMPOSE_") {
+			os.Unsetenv(name)
+		}
+	}
+	os.Setenv("DOCKER_CONTEXT", "default")
 }
 
 func parseFlags(args []string) (cfg config, err error) {

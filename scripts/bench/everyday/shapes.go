@@ -93,15 +93,6 @@ func replicas(t *trial) error {
 	return nil
 }
 
-func portless(t *trial) error {
-	for range t.size {
-		s := t.addServices(1)
-		s.Command = []string{"idle"}
-		s.Orch = object{"rollout": s.Orch["rollout"]}
-	}
-	return nil
-}
-
 func chain(t *trial) error {
 	t.addServices(1)
 	for i := range t.size - 1 {

@@ -105,7 +105,9 @@ func (t *trial) startCluster(ctx context.Context, binaries testcluster.Binaries,
 
 // remove removes what the trial has started. Docker first gets time to finish what an interrupted command began.
 func (t *trial) remove() (err error) {
-	ctx := context.Background()
+	ctx, cancel := context.WithTimeout(context.Background(), t.timeout)
+	defer cancel()
+
 	if t.cluster == nil {
 		settle(ctx)
 		err = command("down --timeout 0")(ctx, t).err
@@ -146,7 +148,7 @@ func (t *trial) runStep(ctx context.Context, st step, act action) sample {
 		return summarize(runs)
 	}
 
-	if t.cluster == nil || t.services[0].Orch["hosts"] == nil {
+	if t.cluster == nil {
 		return act(ctx, t)
 	}
 	if st.underTraffic {
@@ -154,7 +156,10 @@ func (t *trial) runStep(ctx context.Context, st step, act action) sample {
 	}
 	s := act(ctx, t)
 	if s.err == nil && st.first != "" {
-		s.err = t.checkVersion(ctx, st.first)
+		s.err = t.checkVersion(ctx, 0, st.first)
+		if last := len(t.services) - 1; last > 0 {
+			s.err = errors.Join(s.err, t.checkVersion(ctx, last, st.rest))
+		}
 	}
 	return s
 }
@@ -180,16 +185,16 @@ func withTraffic(act action) action {
 	}
 }
 
-func (t *trial) checkVersion(ctx context.Context, want string) error {
+func (t *trial) checkVersion(ctx context.Context, service int, want string) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, t.cluster.Nodes[0].URL("/"), nil)
 	if err != nil {
 		return err
 	}
-	request.Host = hostName(0)
+	request.Host = hostName(service)
 
 	got, err := fetch(request)
 	if err == nil && string(got) != want {
-		return fmt.Errorf("the command succeeded, but the service has version %q instead of %q", got, want)
+		return fmt.Errorf("the command succeeded, but %s has version %q instead of %q", serviceName(service), got, want)
 	}
 	return err
 }

@@ -2,7 +2,6 @@
 // benchmark measures the orchestrator.
 //
 //	app serve    respond with $VERSION, or with the file that $VERSION_FILE names
-//	app idle     wait for SIGTERM, without a port
 //	app print N  add N lines of 100 bytes to the container's log, and then "end" with the time of the first
 //	app true     exit
 package main
@@ -30,9 +29,6 @@ func main() {
 	case "serve":
 		fmt.Println("started")
 		err = serve(ctx)
-	case "idle":
-		fmt.Println("started")
-		<-ctx.Done()
 	case "print":
 		err = printLines(os.Args[2])
 	}
