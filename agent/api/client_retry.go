@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -30,6 +31,8 @@ type Sequence struct {
 	// OnWait is called when a request begins, and done when its response does. In between, describe says what the
 	// request waits for, or returns "" if something else is reported. It may be nil.
 	OnWait func(describe func() string) (done func())
+
+	reconnecting sync.Mutex
 
 	muted     atomic.Int32
 	described atomic.Pointer[requestWait] // one of several concurrent requests
@@ -125,7 +128,8 @@ func (s *Sequence) do(c *Client, r *http.Request) (*http.Response, error) {
 
 	for {
 		attemptStart := time.Now()
-		resp, result, err := c.currentNode().attempt(r)
+		node := c.currentNode()
+		resp, result, err := node.attempt(r)
 		s.record(kind, result, resp)
 		wait.attempt.Store(result)
 		if result == final {
@@ -146,8 +150,17 @@ func (s *Sequence) do(c *Client, r *http.Request) (*http.Response, error) {
 
 		nodeFailed := result == notConnected || result == dropped
 		if nodeFailed && s.Reconnect != nil {
-			c.continueThrough(s.Reconnect(ctx, c.currentNode()))
+			s.replaceNode(ctx, c, node)
 		}
+	}
+}
+
+// replaceNode moves c to another node, unless a concurrent request has already moved it off the failed one.
+func (s *Sequence) replaceNode(ctx context.Context, c, failed *Client) {
+	s.reconnecting.Lock()
+	defer s.reconnecting.Unlock()
+	if c.currentNode() == failed {
+		c.continueThrough(s.Reconnect(ctx, failed))
 	}
 }
 

@@ -71,10 +71,10 @@ type ApplyOptions struct {
 
 // ImageLookups identifies the requests for which a node asks about each image only once.
 type ImageLookups struct {
-	// ID is chosen for one command, whose requests share the responses of registries. If it is empty, none do.
+	// ID is chosen for one command, whose requests share responses. If it is empty, none do.
 	ID string
-	// Round counts, from 1, how often the command has planned its services. The plans of one round also share the
-	// responses of the engine, which a build or a push can change. With 0, the engine is asked again.
+	// Round counts, from 1, how often the command has planned its services. The plans of one round share the
+	// responses of registries and of the engine. The changes have 0, and share only those of registries.
 	Round int
 }
 

@@ -34,14 +34,13 @@ type lookupResult struct {
 	value any        // nil until a query has ended
 }
 
-// shareRegistryQuery returns the result of query, which runs once for the command of ctx.
+// shareRegistryQuery returns the result of query, which runs once for each round of plans, and once for the changes.
+// So a failure does not outlast its round.
 func shareRegistryQuery[T any](ctx context.Context, l *sharedLookups, name string, query func() T) T {
 	command := api.ImageLookupsOf(ctx)
 	if command.ID == "" {
 		return query()
 	}
-
-	command.Round = 0 // no build or push changes what a registry has
 	return shareQuery(ctx, l.resultOf(lookupKey{command, name}), query)
 }
 

@@ -71,8 +71,8 @@ func TestCommandAsksAboutEachImageOnce(t *testing.T) {
 		inspections, resolutions int64
 	}{
 		{"the first plans", api.ImageLookups{ID: "a", Round: 1}, 2, 2},
-		{"the plans after a build", api.ImageLookups{ID: "a", Round: 2}, 2, 0},
-		{"the changes", api.ImageLookups{ID: "a"}, 10, 0},
+		{"the plans after a build", api.ImageLookups{ID: "a", Round: 2}, 2, 2},
+		{"the changes", api.ImageLookups{ID: "a"}, 10, 2},
 		{"another command", api.ImageLookups{ID: "b", Round: 1}, 2, 2},
 		{"an orchctl of 1.0.0", api.ImageLookups{}, 10, 10},
 	} {

@@ -227,7 +227,8 @@ func (s *Server) checkDependencies(r *http.Request, spec appspec.Spec) error {
 
 func (s *Server) placementWarnings(ctx context.Context, v *fsm.State, spec appspec.Spec) []string {
 	var unplaced map[string]fsm.Container
-	if after := plan.StateWithSpec(v, spec); plan.MayNeedPlacement(after, spec.Name) {
+	current, _ := v.Service(spec.Name)
+	if after := plan.StateWithSpec(v, spec); current.Spec.Scale != spec.Scale || plan.MayNeedPlacement(after, spec.Name) {
 		unplaced = s.unplacedRows(after) // this schedules all services
 	}
 

@@ -141,6 +141,13 @@ func TestOnlyPlansThatNeedANodeRunTheScheduler(t *testing.T) {
 	if p.schedulings != 2 {
 		t.Errorf("an unchanged service that lacks a container ran the scheduler %d times, want 1", p.schedulings-1)
 	}
+
+	spec := p.specs[0]
+	spec.Scale.Max = 9
+	p.request("POST /v1/plan", spec)
+	if p.schedulings != 3 {
+		t.Errorf("a higher scale.max ran the scheduler %d times, want 1", p.schedulings-2)
+	}
 }
 
 func BenchmarkLargeProject(b *testing.B) {

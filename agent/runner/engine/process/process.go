@@ -36,9 +36,9 @@ const DefaultListenEnv = "ACTS_LISTEN"
 
 // The engine polls for the changes that it is not notified of.
 const (
-	// adoptedPollInterval is for the exit of an adopted process, which takes one system call to notice.
-	adoptedPollInterval = 100 * time.Millisecond
-	// fullPollInterval is for an external pause and a log that needs rotating, which take several files.
+	// quickPollInterval is for what takes one system call to notice: the exit of an adopted process, and a full log.
+	quickPollInterval = 100 * time.Millisecond
+	// fullPollInterval is for an external pause and a zombie, which take reading /proc.
 	fullPollInterval = time.Second
 )
 
@@ -66,6 +66,10 @@ type Engine struct {
 func Open(cfg Config) (*Engine, error) {
 	if !filepath.IsAbs(cfg.Dir) {
 		return nil, fmt.Errorf("process directory %q must be an absolute path", cfg.Dir)
+	}
+
+	if _, err := readBootID(); err != nil { // it is read only once
+		return nil, err
 	}
 
 	cfg.ListenEnv = cmp.Or(cfg.ListenEnv, DefaultListenEnv)
@@ -230,23 +234,25 @@ func (p *Engine) recordExit(c *childProcess, code int, reason string) {
 // watch polls every container until Close.
 func (p *Engine) watch(ctx context.Context) {
 	defer close(p.watchDone)
-	exits, full := time.NewTicker(adoptedPollInterval), time.NewTicker(fullPollInterval)
-	defer exits.Stop()
+	quick, full := time.NewTicker(quickPollInterval), time.NewTicker(fullPollInterval)
+	defer quick.Stop()
 	defer full.Stop()
 
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-exits.C:
+		case <-quick.C:
 			for _, c := range p.vanishedChildren() {
 				p.refreshState(c)
+			}
+			for _, c := range p.allChildren() {
+				// A failed rotation is no reason to stop a container. The next tick retries.
+				_ = rotateLog(c.logPath(p.cfg.Dir), c.LogMaxBytes, c.LogMaxFiles)
 			}
 		case <-full.C:
 			for _, c := range p.allChildren() {
 				p.refreshState(c)
-				// A failed rotation is no reason to stop a container. The next tick retries.
-				_ = rotateLog(c.logPath(p.cfg.Dir), c.LogMaxBytes, c.LogMaxFiles)
 			}
 		}
 	}
