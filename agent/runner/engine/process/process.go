@@ -36,9 +36,9 @@ const DefaultListenEnv = "ACTS_LISTEN"
 
 // The engine polls for the changes that it is not notified of.
 const (
-	// quickPollInterval is for what takes one system call to notice: the exit of an adopted process, and a full log.
+	// quickPollInterval is for the exit of an adopted process, and for the logs that are being written.
 	quickPollInterval = 100 * time.Millisecond
-	// fullPollInterval is for an external pause and a zombie, which take reading /proc.
+	// fullPollInterval is for an external pause, a zombie and the other logs, which take several files.
 	fullPollInterval = time.Second
 )
 
@@ -238,6 +238,7 @@ func (p *Engine) watch(ctx context.Context) {
 	defer quick.Stop()
 	defer full.Stop()
 
+	var printing []*childProcess
 	for {
 		select {
 		case <-ctx.Done():
@@ -246,16 +247,27 @@ func (p *Engine) watch(ctx context.Context) {
 			for _, c := range p.vanishedChildren() {
 				p.refreshState(c)
 			}
-			for _, c := range p.allChildren() {
-				// A failed rotation is no reason to stop a container. The next tick retries.
-				_ = rotateLog(c.logPath(p.cfg.Dir), c.LogMaxBytes, c.LogMaxFiles)
-			}
 		case <-full.C:
+			printing = nil
 			for _, c := range p.allChildren() {
 				p.refreshState(c)
+				if p.isPrinting(c) {
+					printing = append(printing, c)
+				}
 			}
 		}
+
+		for _, c := range printing {
+			// A failed rotation is no reason to stop a container. The next tick retries.
+			_ = rotateLog(c.logPath(p.cfg.Dir), c.LogMaxBytes, c.LogMaxFiles)
+		}
 	}
+}
+
+// isPrinting reports whether a container's log has changed lately, or is full.
+func (p *Engine) isPrinting(c *childProcess) bool {
+	info, err := os.Stat(c.logPath(p.cfg.Dir))
+	return err == nil && (time.Since(info.ModTime()) < 2*fullPollInterval || info.Size() > c.LogMaxBytes)
 }
 
 // vanishedChildren returns the adopted containers that count as running, although no process has their PID.
