@@ -6,6 +6,14 @@ import (
 	"io"
 	"sync"
 	"sync/atomic"
+	"time"
+)
+
+// Subscribers read all services at each signal, and a command for a whole project changes each of them. To keep that
+// from taking quadratic time, a signal is followed by a pause that grows with the services.
+const (
+	pausePerService = 500 * time.Microsecond
+	pauseFrom       = 25 // services
 )
 
 // Store holds the current state, applies commands in log order, and notifies readers. One goroutine
@@ -16,6 +24,8 @@ type Store struct {
 	mu          sync.Mutex
 	advance     chan struct{} // closed and replaced at each apply
 	subscribers map[chan struct{}]struct{}
+	isPaused    bool
+	isSignalDue bool // at the end of the pause
 	fatal       error
 }
 
@@ -44,11 +54,12 @@ func (s *Store) Apply(index, term uint64, data []byte) any {
 	old := s.View()
 	next, result, err := Apply(old, index, term, stamp, c)
 	s.current.Store(next)
+	s.mu.Lock()
+	s.wakeWaiters()
 	if next.Changed != old.Changed {
-		s.notify(waitersAndSubscribers)
-	} else {
-		s.notify(waitersOnly)
+		s.signalAndPause()
 	}
+	s.mu.Unlock()
 
 	if err != nil {
 		return err
@@ -62,7 +73,7 @@ func (s *Store) stop(err error) error {
 	s.mu.Lock()
 	s.fatal = err
 	s.mu.Unlock()
-	s.notify(waitersAndSubscribers)
+	s.Poke()
 	return err
 }
 
@@ -76,24 +87,46 @@ func (s *Store) Fatal() error {
 
 // Poke notifies subscribers without a change to the store, for those that also depend on other
 // data.
-func (s *Store) Poke() { s.notify(waitersAndSubscribers) }
-
-// audience is which readers of a store are notified. Waiters have called Next, and subscribers Subscribe.
-type audience int
-
-const (
-	waitersOnly audience = iota
-	waitersAndSubscribers
-)
-
-func (s *Store) notify(to audience) {
+func (s *Store) Poke() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.wakeWaiters()
+	s.signal()
+}
+
+// wakeWaiters wakes those who have called Next. The caller holds mu.
+func (s *Store) wakeWaiters() {
 	close(s.advance)
 	s.advance = make(chan struct{})
-	if to == waitersOnly {
+}
+
+// signalAndPause signals now, or at the end of the current pause. The caller holds mu.
+func (s *Store) signalAndPause() {
+	if s.isPaused {
+		s.isSignalDue = true
 		return
 	}
+
+	s.signal()
+	if services := len(s.View().Services); services >= pauseFrom {
+		s.isPaused = true
+		time.AfterFunc(time.Duration(services)*pausePerService, s.endPause)
+	}
+}
+
+func (s *Store) endPause() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	s.isPaused = false
+	if s.isSignalDue {
+		s.isSignalDue = false
+		s.signalAndPause()
+	}
+}
+
+// signal wakes those who have called Subscribe. The caller holds mu.
+func (s *Store) signal() {
 	for ch := range s.subscribers {
 		select {
 		case ch <- struct{}{}:
@@ -104,7 +137,7 @@ func (s *Store) notify(to audience) {
 
 // Subscribe returns a channel that is signaled when the state changes, not counting turns and
 // request counts, and a function that unsubscribes. Subscribe before reading the view, so that no
-// change is missed.
+// change is missed. In a large cluster, changes in quick succession share a signal.
 func (s *Store) Subscribe() (<-chan struct{}, func()) {
 	ch := make(chan struct{}, 1)
 	s.mu.Lock()
@@ -142,6 +175,6 @@ func (s *Store) Restore(r io.Reader) error {
 		return err
 	}
 	s.current.Store(next)
-	s.notify(waitersAndSubscribers)
+	s.Poke()
 	return nil
 }

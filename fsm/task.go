@@ -42,13 +42,16 @@ func (s *State) checkNodeAcceptsRun(node string) error {
 // NeedsBeforeTask reports whether the newest build must wait for its before command to succeed. A
 // rollback does not need it, unless the target version had failed.
 func (sv Service) NeedsBeforeTask() bool {
+	if len(sv.Spec.Before) == 0 {
+		return false
+	}
+
 	newest := sv.Newest()
 	ran := slices.ContainsFunc(sv.Revisions, func(r Revision) bool {
 		isReplacedTarget := r.Outcome == Replaced && r.Number == newest.From
 		return r.TaskID() == newest.TaskID() && (r.Outcome == Good || isReplacedTarget)
 	})
-	return len(sv.Spec.Before) > 0 && !ran && !newest.SkipsBefore &&
-		!(sv.Task.Build == newest.TaskID() && sv.Task.Good)
+	return !ran && !newest.SkipsBefore && !(sv.Task.Build == newest.TaskID() && sv.Task.Good)
 }
 
 // TaskLevel is the level from which a before command is tracked until its container has exited, and
