@@ -79,7 +79,7 @@ func (r row) gap() (float64, string) {
 	switch t := r.target; {
 	case t.coreShare > 0:
 		return divide(r.orch.daemonCPU, r.orch.wall) / t.coreShare, fmt.Sprintf("%g%% core", 100*t.coreShare)
-	case r.control.wall == 0:
+	case r.control.wall == 0 || t.ratio == 0:
 		return 0, ""
 	case t.wait > 0:
 		return divide(r.orch.wall-t.wait, r.control.wall) / t.ratio, fmt.Sprintf("%gx + %s", t.ratio, t.wait)
