@@ -24,10 +24,10 @@ const (
 	maxPollDelay = 500 * time.Millisecond
 )
 
-// pollDelay returns the pause after a poll. A command notices the end of its wait about a hundredth late, unless its
+// pollDelay returns the pause after a poll. A command notices the end of its wait about a fiftieth late, unless its
 // polls would then take the CPU from the containers that it waits for.
 func pollDelay(elapsed, lastPoll time.Duration) time.Duration {
-	return min(max(minPollDelay, elapsed/100, 3*lastPoll), maxPollDelay)
+	return min(max(minPollDelay, elapsed/50, 6*lastPoll), maxPollDelay)
 }
 
 // ErrTimedOut is wrapped in the error of a poll that has reached its limit.
