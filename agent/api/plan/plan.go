@@ -46,8 +46,9 @@ func SpecCommand(v *fsm.State, spec appspec.Spec) fsm.PutService {
 
 // StateWithout returns the state after removing services.
 func StateWithout(v *fsm.State, services []string) *fsm.State {
+	together := &fsm.DeploymentRequest{ID: "plan", Command: fsm.CommandRemove} // each deployment reads all services
 	for _, name := range services {
-		v, _ = Try(v, fsm.RemoveService{Name: name}) // an unknown one loses nothing
+		v, _ = Try(v, fsm.RemoveService{Name: name, Deployment: together}) // an unknown one loses nothing
 	}
 	return v
 }
