@@ -74,14 +74,13 @@ func (s *State) unmetConditions(sv Service) []string {
 	if len(sv.FinishedContainers()) > 0 || s.buildHasRun(sv, sv.Newest().Build) {
 		return s.wakeDependencies(sv)
 	}
-	if restarting := s.restartsToFinish(sv); len(restarting) > 0 {
-		return restarting
-	}
-	return filter(sortedKeys(sv.Spec.DependsOn), func(name string) bool {
+
+	restarting := s.restartsToFinish(sv)
+	return append(restarting, filter(sortedKeys(sv.Spec.DependsOn), func(name string) bool {
 		condition, _ := sv.Spec.DependencyOn(name)
 		overlaps := condition == appspec.ConditionHealthy && s.overlapsRestart(sv, name)
-		return !overlaps && !s.meetsCondition(name, condition)
-	})
+		return !slices.Contains(restarting, name) && !overlaps && !s.meetsCondition(name, condition)
+	})...)
 }
 
 // buildHasRun reports whether a build has been rolled out, or has a row.

@@ -10,10 +10,11 @@ import (
 )
 
 // Subscribers read all services at each signal, and a command for a whole project changes each of them. To keep that
-// from taking quadratic time, a signal is followed by a pause that grows with the services.
+// from taking quadratic time, a long series of signals has pauses that grow with the services.
 const (
 	pausePerService = 500 * time.Microsecond
-	pauseFrom       = 25 // services
+	pauseFrom       = 50 // services
+	signalBurst     = 16 // signals without a pause, which are enough for a repair
 )
 
 // Store holds the current state, applies commands in log order, and notifies readers. One goroutine
@@ -24,6 +25,7 @@ type Store struct {
 	mu          sync.Mutex
 	advance     chan struct{} // closed and replaced at each apply
 	subscribers map[chan struct{}]struct{}
+	busyUntil   time.Time // when the signals so far would have ended, had each had its pause
 	isPaused    bool
 	isSignalDue bool // at the end of the pause
 	fatal       error
@@ -108,9 +110,17 @@ func (s *Store) signalAndPause() {
 	}
 
 	s.signal()
-	if services := len(s.View().Services); services >= pauseFrom {
+	services := len(s.View().Services)
+	if services < pauseFrom {
+		return
+	}
+
+	pause := time.Duration(services) * pausePerService
+	backlog := max(time.Until(s.busyUntil), 0) + pause
+	s.busyUntil = time.Now().Add(backlog)
+	if backlog > signalBurst*pause {
 		s.isPaused = true
-		time.AfterFunc(time.Duration(services)*pausePerService, s.endPause)
+		time.AfterFunc(pause, s.endPause)
 	}
 }
 

@@ -77,21 +77,23 @@ func TestQuickChangesOfALargeClusterShareSignals(t *testing.T) {
 				signals++
 			}
 		}
-		if signals != pauseFrom {
-			t.Errorf("got %d signals, want %d: one for each change until the first pause", signals, pauseFrom)
+		if signals < pauseFrom+signalBurst || signals > pauseFrom+2*signalBurst {
+			t.Errorf("got %d signals, want about %d: one for each change until the first pause", signals, pauseFrom+signalBurst)
 		}
 
-		time.Sleep(pauseFrom * pausePerService)
+		time.Sleep(services * pausePerService)
 		if !isSignaled() {
 			t.Error("the changes during the pause were not signaled at its end")
 		}
 
-		time.Sleep(services * pausePerService)
+		time.Sleep(time.Minute)
 		if isSignaled() {
 			t.Error("a pause without changes ended with a signal")
 		}
-		if put(services + 1); !isSignaled() {
-			t.Error("a change after a quiet time was not signaled at once")
+		for i := 1; i <= signalBurst; i++ {
+			if put(services + i); !isSignaled() {
+				t.Errorf("change %d after a quiet time was not signaled at once", i)
+			}
 		}
 	})
 }

@@ -106,6 +106,9 @@ func (vs *Views) isSingleNodeLog() (bool, error) {
 // Subscribe returns a channel that signals changes of the state, and a function that unsubscribes.
 func (vs *Views) Subscribe() (<-chan struct{}, func()) { return vs.Store.Subscribe() }
 
+// Next returns a channel that is closed at the next log entry.
+func (vs *Views) Next() <-chan struct{} { return vs.Store.Next() }
+
 // LeaderView returns the state with all committed entries applied. It fails unless this node is the
 // leader.
 func (vs *Views) LeaderView(ctx context.Context) (*fsm.State, error) {

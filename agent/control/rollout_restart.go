@@ -14,7 +14,8 @@ import (
 // awaitedRestarts returns the restarts of dependencies for which sv keeps its containers that serve.
 func awaitedRestarts(v *fsm.State, sv fsm.Service, now int64) []fsm.DependencyRestart {
 	return slices.DeleteFunc(v.RestartsBefore(sv), func(r fsm.DependencyRestart) bool {
-		return releasesDependents(v, r, now)
+		_, optional := sv.Spec.DependencyOn(r.Service.Name)
+		return (optional && r.Revision.Outcome != fsm.Rolling) || releasesDependents(v, r, now)
 	})
 }
 
@@ -22,7 +23,7 @@ func awaitedRestarts(v *fsm.State, sv fsm.Service, now int64) []fsm.DependencyRe
 // reports whether the service works again.
 func releasesDependents(v *fsm.State, restart fsm.DependencyRestart, now int64) bool {
 	sv := restart.Service
-	if restart.Revision.Outcome == fsm.Good {
+	if restart.Revision.Outcome == fsm.Good || sv.Completed() {
 		return true
 	}
 	if restart.Revision.Outcome != fsm.Rolling {

@@ -305,6 +305,29 @@ func TestRestartKeepsItsContainersWhileItsDependencyIsDown(t *testing.T) {
 	}
 }
 
+func TestRestartGoesOnAfterThatOfAnOptionalDependencyHasFailed(t *testing.T) {
+	withOptionalCache := func(s *appspec.Spec) {
+		if s.Name == "s00" {
+			stopFirst(s)
+		} else {
+			s.DependsOn["s00"] += appspec.OptionalSuffix
+		}
+	}
+
+	withChain(t, fsm.NewestLevel, 2, withOptionalCache, func(c chain) {
+		c.restart("s00")
+		c.restart("s01")
+		began := time.Now()
+		c.waitUntil(2*time.Minute, "the dependent is restarted", func(v *fsm.State) bool {
+			if row, _ := v.Container("s00", 1); row.Status && row.Since > began.UnixMilli() && nowMillis()-row.Since >= 1000 {
+				c.crash(row)
+			}
+			dependent, _ := v.Service("s01")
+			return dependent.Newest().Outcome == fsm.Good
+		})
+	})
+}
+
 func TestStandInMayExitWheneverItsDependencyReplacesAContainer(t *testing.T) {
 	for _, policy := range []string{"", appspec.RestartNo, "on-failure:1"} {
 		for _, condition := range []string{appspec.ConditionHealthy, appspec.ConditionStarted} {

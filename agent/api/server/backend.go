@@ -80,6 +80,8 @@ type StateReader interface {
 	// Subscribe returns a channel that is signaled when the state changes, and a function that
 	// unsubscribes.
 	Subscribe() (<-chan struct{}, func())
+	// Next returns a channel that is closed at the next log entry. Unlike Subscribe's signal, that is never put off.
+	Next() <-chan struct{}
 	// LeaderView returns the state with all committed entries applied. It fails on a follower.
 	LeaderView(ctx context.Context) (*fsm.State, error)
 }

@@ -94,8 +94,7 @@ func (d localDisk) export(ctx context.Context, key string, live bool, w io.Write
 	}
 
 	d.proposer.CatchUp(ctx)
-	changes, unsubscribe := d.state.Subscribe()
-	defer unsubscribe()
+	next := d.state.Next()
 
 	guard := exportGuard{disk: d, key: key, live: live, start: d.state.View(), oneOffs: d.OneOffs(key)}
 	if err := guard.checkStart(ctx); err != nil {
@@ -109,7 +108,8 @@ func (d localDisk) export(ctx context.Context, key string, live bool, w io.Write
 			select {
 			case <-copying.Done():
 				return
-			case <-changes:
+			case <-next:
+				next = d.state.Next()
 				if err := guard.checkUnchanged(); err != nil {
 					cancel(err)
 				}

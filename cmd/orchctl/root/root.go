@@ -54,7 +54,11 @@ func Command(version string, stdout, stderr io.Writer) *cobra.Command {
 
 // useConnector makes all requests of the command one sequence.
 func (a *app) useConnector() {
+	var reconnecting sync.Mutex // the renewal of a lock runs beside the other requests
 	reconnect := func(ctx context.Context, c *api.Client) *api.Client {
+		reconnecting.Lock()
+		defer reconnecting.Unlock()
+
 		other := a.connector.Reconnect(ctx, c)
 		if other != c && a.checkRelease(ctx, other) != nil {
 			other.Close()
