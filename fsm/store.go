@@ -6,34 +6,30 @@ import (
 	"io"
 	"sync"
 	"sync/atomic"
-	"time"
-)
-
-// Subscribers read all services at each signal, and a command for a whole project changes each of them. To keep that
-// from taking quadratic time, a long series of signals has pauses that grow with the services.
-const (
-	pausePerService = 500 * time.Microsecond
-	pauseFrom       = 50 // services
-	signalBurst     = 16 // signals without a pause, which are enough for a repair
 )
 
 // Store holds the current state, applies commands in log order, and notifies readers. One goroutine
 // (Raft's) applies commands; any number may read.
 type Store struct {
 	current atomic.Pointer[State]
+	pace    Pacer
 
 	mu          sync.Mutex
 	advance     chan struct{} // closed and replaced at each apply
 	subscribers map[chan struct{}]struct{}
-	busyUntil   time.Time // when the signals so far would have ended, had each had its pause
-	isPaused    bool
-	isSignalDue bool // at the end of the pause
 	fatal       error
 }
 
 // NewStore returns a store with an empty state.
-func NewStore() *Store {
-	s := &Store{advance: make(chan struct{}), subscribers: map[chan struct{}]struct{}{}}
+func NewStore() *Store { return NewPacedStore(func(_ int, signal func()) { signal() }) }
+
+// A Pacer is called after each change, with the number of services. It calls signal, which wakes the subscribers, at
+// once or later. Several changes may share a call.
+type Pacer func(services int, signal func())
+
+// NewPacedStore is NewStore with a Pacer.
+func NewPacedStore(pace Pacer) *Store {
+	s := &Store{pace: pace, advance: make(chan struct{}), subscribers: map[chan struct{}]struct{}{}}
 	s.current.Store(&State{})
 	return s
 }
@@ -56,12 +52,10 @@ func (s *Store) Apply(index, term uint64, data []byte) any {
 	old := s.View()
 	next, result, err := Apply(old, index, term, stamp, c)
 	s.current.Store(next)
-	s.mu.Lock()
 	s.wakeWaiters()
 	if next.Changed != old.Changed {
-		s.signalAndPause()
+		s.pace(len(next.Services), s.signal)
 	}
-	s.mu.Unlock()
 
 	if err != nil {
 		return err
@@ -90,53 +84,22 @@ func (s *Store) Fatal() error {
 // Poke notifies subscribers without a change to the store, for those that also depend on other
 // data.
 func (s *Store) Poke() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	s.wakeWaiters()
 	s.signal()
 }
 
-// wakeWaiters wakes those who have called Next. The caller holds mu.
+// wakeWaiters wakes those who have called Next.
 func (s *Store) wakeWaiters() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	close(s.advance)
 	s.advance = make(chan struct{})
 }
 
-// signalAndPause signals now, or at the end of the current pause. The caller holds mu.
-func (s *Store) signalAndPause() {
-	if s.isPaused {
-		s.isSignalDue = true
-		return
-	}
-
-	s.signal()
-	services := len(s.View().Services)
-	if services < pauseFrom {
-		return
-	}
-
-	pause := time.Duration(services) * pausePerService
-	backlog := max(time.Until(s.busyUntil), 0) + pause
-	s.busyUntil = time.Now().Add(backlog)
-	if backlog > signalBurst*pause {
-		s.isPaused = true
-		time.AfterFunc(pause, s.endPause)
-	}
-}
-
-func (s *Store) endPause() {
+// signal wakes those who have called Subscribe.
+func (s *Store) signal() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-
-	s.isPaused = false
-	if s.isSignalDue {
-		s.isSignalDue = false
-		s.signalAndPause()
-	}
-}
-
-// signal wakes those who have called Subscribe. The caller holds mu.
-func (s *Store) signal() {
 	for ch := range s.subscribers {
 		select {
 		case ch <- struct{}{}:
@@ -147,7 +110,7 @@ func (s *Store) signal() {
 
 // Subscribe returns a channel that is signaled when the state changes, not counting turns and
 // request counts, and a function that unsubscribes. Subscribe before reading the view, so that no
-// change is missed. In a large cluster, changes in quick succession share a signal.
+// change is missed. The store's Pacer may put the signal off.
 func (s *Store) Subscribe() (<-chan struct{}, func()) {
 	ch := make(chan struct{}, 1)
 	s.mu.Lock()

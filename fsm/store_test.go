@@ -9,8 +9,6 @@ import (
 	"io"
 	"sync"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"orch/fsm/appspec"
 )
@@ -46,56 +44,6 @@ func TestStoreNotifiesOnChangesOnly(t *testing.T) {
 	if v := s.View(); v.Applied != 4 || v.Changed != 2 {
 		t.Errorf("applied %d, changed %d", v.Applied, v.Changed)
 	}
-}
-
-func TestQuickChangesOfALargeClusterShareSignals(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const services = 200
-		s := NewStore()
-		changed, end := s.Subscribe()
-		defer end()
-		isSignaled := func() bool {
-			synctest.Wait()
-			select {
-			case <-changed:
-				return true
-			default:
-				return false
-			}
-		}
-		put := func(i int) {
-			spec := appspec.Spec{Name: fmt.Sprint("s", i), Image: "app", Hosts: []string{fmt.Sprintf("s%d.test", i)}}
-			if err, ok := applyToStore(t, s, uint64(i), PutService{Spec: spec.WithDefaults()}).(error); ok {
-				t.Fatal(err)
-			}
-		}
-
-		signals := 0
-		for i := 1; i <= services; i++ {
-			put(i)
-			if isSignaled() {
-				signals++
-			}
-		}
-		if signals < pauseFrom+signalBurst || signals > pauseFrom+2*signalBurst {
-			t.Errorf("got %d signals, want about %d: one for each change until the first pause", signals, pauseFrom+signalBurst)
-		}
-
-		time.Sleep(services * pausePerService)
-		if !isSignaled() {
-			t.Error("the changes during the pause were not signaled at its end")
-		}
-
-		time.Sleep(time.Minute)
-		if isSignaled() {
-			t.Error("a pause without changes ended with a signal")
-		}
-		for i := 1; i <= signalBurst; i++ {
-			if put(services + i); !isSignaled() {
-				t.Errorf("change %d after a quiet time was not signaled at once", i)
-			}
-		}
-	})
 }
 
 // A reader that subscribes, reads, and rereads on each notification sees the last change, however

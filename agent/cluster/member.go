@@ -97,7 +97,7 @@ func Load(nodeCtx context.Context, dir *datadir.Dir, cfg Config) (*Member, error
 		}
 	}
 
-	m := newMember(nodeCtx, dir, fsm.NewStore(), cfg)
+	m := newMember(nodeCtx, dir, fsm.NewPacedStore(new(signalPacer).pace), cfg)
 	if joined {
 		if err := m.Auth.Load(id); err != nil {
 			return nil, err

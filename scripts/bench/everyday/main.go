@@ -18,7 +18,7 @@ import (
 	"time"
 )
 
-const legend = `Times are in seconds; orchctl and orchd are CPU times, without Docker's. orchd's includes its idle work.
+const legend = `Times are in seconds; client and daemon are orch's CPU times, without Docker's. The daemon's includes its idle work.
 Ratio is orch's wall time over Compose's. Growth is that of orch's wall / CPU time from the usual size;
 CPU time may grow no faster than the size. Reads are medians of %d runs.
 Services set rollout.steady to %s, because the targets leave out that one wait; the case "defaults" includes it.

@@ -161,7 +161,7 @@ type missedRow struct {
 
 func (t *table) printHeader() {
 	fmt.Fprintf(t.out, rowFormat+"\n",
-		"row", "size", "orch", "orchctl", "orchd", "Compose", "ratio", "growth", "target", "result", "notes")
+		"row", "size", "orch", "client", "daemon", "Compose", "ratio", "growth", "target", "result", "notes")
 }
 
 func (t *table) add(r row) {
