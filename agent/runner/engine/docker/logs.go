@@ -324,13 +324,14 @@ func (s *logStream) addPiece(at time.Time, text []byte) (err error) {
 		return nil
 	}
 
-	began, ends := at.UnixNano(), bytes.HasSuffix(text, []byte("\n"))
+	began, hasNewline := at.UnixNano(), bytes.HasSuffix(text, []byte("\n"))
+	ends := hasNewline || len(text) < logPieceSize // a short piece is the last output before an exit
 	if s.hadNewline && s.wholeFrom == 0 {
 		s.wholeFrom = began
 	}
 
 	s.hadNewline = s.hadNewline || ends
-	if ends && len(s.line.text) == 0 {
+	if hasNewline && len(s.line.text) == 0 {
 		s.newest = max(s.newest, began)
 		return s.emit(logLine{began, began, text})
 	}

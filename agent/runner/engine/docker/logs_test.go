@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/docker/docker/api/types/container"
+
 	"orch/agent/runner/engine"
 	"orch/scripts/testkit/enginetest"
 	"orch/scripts/testkit/testutil"
@@ -129,6 +131,19 @@ func TestLastLinesWithoutNewlineAreNotJoined(t *testing.T) {
 	})
 	l.expect(engine.Output{Follow: true, Lines: 2}, "out|err|")
 	l.expect(engine.Output{Follow: true}, "out|err|")
+}
+
+func TestLastWordsOfARunAreNotJoinedToTheNextRun(t *testing.T) {
+	l := runScriptedLog(t, false, `echo first; [ -e /shared/again ] && await exit; printf last`)
+	testutil.WaitFor(t, "the exit", func() bool {
+		c, err := l.d.Inspect(t.Context(), l.id)
+		return err == nil && c.State == engine.StateExited
+	})
+
+	l.release("again")
+	mustAll(t, l.d.api().ContainerStart(t.Context(), l.id, container.StartOptions{}))
+	testutil.WaitFor(t, "the second run", func() bool { return strings.Count(l.read(engine.Output{}), "first") == 2 })
+	l.expect(engine.Output{SkipUnfinished: true}, "first|last|first|")
 }
 
 func TestAPIGivesTheSameLinesAsTheFiles(t *testing.T) {
