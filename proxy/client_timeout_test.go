@@ -145,8 +145,9 @@ func TestContainerMayReadLateWithinItsTimeout(t *testing.T) {
 		table.Services[0].Timeout, table.Services[0].MaxBody = time.Hour, 0
 
 		// A call by name has no limit of its own, so that a busy machine cannot make the client too slow.
-		c := pp.startCallByName(t, Config{BodyTimeout: slowClientLimit}, table)
-		time.AfterFunc(10*slowClientLimit, func() { close(mayRead) })
+		const bodyTimeout = 6 * slowClientLimit // sending the header must also fit into it
+		c := pp.startCallByName(t, Config{BodyTimeout: bodyTimeout}, table)
+		time.AfterFunc(2*bodyTimeout, func() { close(mayRead) })
 
 		resp := c.send(t, "POST", "/", strings.NewReader(strings.Repeat("x", size)))
 		if got := readText(t, resp.Body); got != fmt.Sprint(size, " <nil>") {
