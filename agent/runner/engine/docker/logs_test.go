@@ -133,7 +133,7 @@ func TestLastLinesWithoutNewlineAreNotJoined(t *testing.T) {
 	l.expect(engine.Output{Follow: true}, "out|err|")
 }
 
-func TestLastWordsOfARunAreNotJoinedToTheNextRun(t *testing.T) {
+func TestLastLineOfARunIsNotJoinedToTheNextRun(t *testing.T) {
 	l := runScriptedLog(t, false, `echo first; [ -e /shared/again ] && await exit; printf last`)
 	testutil.WaitFor(t, "the exit", func() bool {
 		c, err := l.d.Inspect(t.Context(), l.id)
