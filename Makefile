@@ -198,8 +198,14 @@ CONCURRENT_PACKAGES := agent/control proxy proxy/turns agent agent/storage/volum
 	agent/host/watchdog agent/ops/logs agent/network agent/network/routing agent/storage cmd/orchctl/ui \
 	agent/control/probe
 
+# These simulations take minutes with the race detector. make test runs them without it, and test-race with it.
+LONG_SIMULATIONS := TestModel TestRebalancing TestPlacementCounts TestPlansKeep TestVerificationRunsDaily \
+	TestFailedOrdersBackOff TestOverloadedServiceWithALimit TestLimitKeepsAnOverloaded TestLongPollsKeepShares \
+	TestOrdinaryServicesFailNoMore TestSteadyTrafficCosts
+
 gate-race: ## Run the fast tests of the concurrent packages with the race detector
-	$(GO_TEST_RACE) $(PARALLEL) -short $(CONCURRENT_PACKAGES:%=./%)
+	$(GO_TEST_RACE) $(PARALLEL) -short -skip "^($$(echo $(LONG_SIMULATIONS) | tr ' ' '|'))" \
+		$(CONCURRENT_PACKAGES:%=./%)
 
 # Beside other stages, it gets only the time that they leave.
 gate-model: ## Run the model of the control plane on its fixed seeds
