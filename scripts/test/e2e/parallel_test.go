@@ -13,7 +13,7 @@ import (
 var (
 	busySlots  = make(chan struct{}, 3)
 	idleSlots  = make(chan struct{}, 2)
-	heavySlots = make(chan struct{}, 3) // in addition to one of the others
+	heavySlots = make(chan struct{}, 2) // in addition to one of the others
 )
 
 // runParallel runs a test in parallel with a limited number of others.
