@@ -12,8 +12,8 @@ import (
 	"orch/fsm/lazyregexp"
 )
 
-// Traefik and caddy-docker-proxy take passwords and address rules from labels. The cluster does not, so a service
-// that moves from such a proxy to the cluster's would lose its protection.
+// Traefik and caddy-docker-proxy take passwords and address rules from labels, and nginx-proxy from variables. The
+// cluster does not, so a service that moves from such a proxy to the cluster's would lose its protection.
 
 var (
 	traefikMiddlewareRE = lazyregexp.New(`^traefik\.http\.middlewares\.([^.]+)\.([^.]+)`)
@@ -36,8 +36,8 @@ var harmlessMiddlewares = strings.Fields(`addprefix buffering circuitbreaker com
 // labelProxyImages enforce their own labels, if the project keeps them.
 var labelProxyImages = []string{"traefik", "caddy-docker-proxy"}
 
-// checkAccessLabels refuses each service that the cluster would serve to everyone although its labels may restrict
-// access. It returns the services that it has reported, by their keys in the file.
+// checkAccessLabels refuses each service that the cluster would serve to everyone although its labels or
+// variables may restrict access. It returns the services whose labels it has reported, by their keys in the file.
 func (cr *converter) checkAccessLabels(p Project) (reported []string) {
 	if cr.input.ForRun { // a one-off container gets no requests
 		return nil
@@ -53,9 +53,13 @@ func (cr *converter) checkAccessLabels(p Project) (reported []string) {
 
 		for _, set := range labelSetsOf(s) {
 			if found := findAccessLabels(set.labels, middlewares); len(found) > 0 {
-				cr.reportAccessLabels(s.Name, found, set.at)
+				cr.reportLostAccessRules(s.Name, "labels", found, set.at)
 				reported = append(reported, s.Name)
 			}
+		}
+		if isInternalToNginxProxy(s) {
+			cr.reportLostAccessRules(s.Name, "variables", []string{"NETWORK_ACCESS"},
+				[]string{"services", s.Name, "environment"})
 		}
 	}
 
@@ -66,10 +70,18 @@ func servesEveryone(spec appspec.Spec) bool {
 	return spec.Public() && len(spec.BasicAuth) == 0 && len(spec.Allow) == 0
 }
 
-func (cr *converter) reportAccessLabels(service string, labels, at []string) {
-	text := fmt.Sprintf("%s would be open to everyone, because the cluster ignores labels that may restrict access: "+
+// isInternalToNginxProxy reports whether nginx-proxy serves a service only to private addresses.
+func isInternalToNginxProxy(s types.ServiceConfig) bool {
+	access := s.Environment["NETWORK_ACCESS"]
+	hasHosts := s.Environment["VIRTUAL_HOST"] != nil || s.Environment["VIRTUAL_HOST_MULTIPORTS"] != nil
+	return hasHosts && access != nil && *access == "internal"
+}
+
+// reportLostAccessRules refuses a service for its settings of one kind, which is "labels" or "variables".
+func (cr *converter) reportLostAccessRules(service, kind string, names, at []string) {
+	text := fmt.Sprintf("%s would be open to everyone, because the cluster ignores %s that may restrict access: "+
 		"%s. Set basic_auth or allow in its x-orch, which cover all its paths. "+
-		"If it needs neither, remove those labels", service, joinLimited(labels, maxListedPlaces))
+		"If it needs neither, remove those %[2]s", service, kind, joinLimited(names, maxListedPlaces))
 	if !cr.hasSafeDefaults() { // a file that 1.0.0 accepts must still apply
 		cr.addNote(text+". After "+finishUpgrade+", apply refuses this", at...)
 		return
@@ -123,6 +135,13 @@ func routerRestriction(labels map[string]string, key string, middlewares traefik
 
 	if m[2] == "middlewares" {
 		return strings.Join(slices.DeleteFunc(splitList(labels[key], ","), middlewares.isHarmless), ", ")
+	}
+	if m[2] == "tls.options" {
+		// Labels cannot define TLS options, so the file never shows whether they require a client certificate.
+		if name, _, _ := strings.Cut(labels[key], "@"); name == "" || name == "default" {
+			return "" // the same as without the label
+		}
+		return "may require client certificates"
 	}
 	if clientIPMatcherRE.MatchString(labels[key]) {
 		return "ClientIP"

@@ -2,6 +2,8 @@ package compose
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -33,6 +35,7 @@ func TestLabelsThatRestrictNothingAreAccepted(t *testing.T) {
 			"M.b.buffering.maxRequestBodyBytes=1, M.l.ratelimit.average=5",
 		"R.a.middlewares=all, 'M.all.chain.middlewares=z,inner', M.inner.chain.middlewares=z, M.z.compress=true",
 		"R.a.middlewares=shared",
+		"R.a.tls=true, R.a.tls.options=default, R.b.tls.options=default@file, R.c.tls.options=",
 		"M.unused.basicauth.users=bob:hash",
 		"R.a.middlewares=auth, traefik.enable=False",
 		"'traefik.frontend.rule=Host:a.test', traefik.frontend.headers.SSLRedirect=true, traefik.frontend.auth.basic=",
@@ -106,6 +109,7 @@ func TestOpenServiceWithAccessLabelsIsRefused(t *testing.T) {
 		"caddy.basicauth.bob=hash":                                                 "caddy.basicauth.bob",
 		"caddy_1.route.0_basic_auth.bob=hash, traefik.enable=false":                "caddy_1.route.0_basic_auth.bob",
 		"caddy.forward_auth=sso:9091":                                              "caddy.forward_auth",
+		"R.a.tls.options=mtls@file":                                                "routers.a.tls.options",
 		"caddy.import=auth":                                                        "caddy.import",
 		"caddy.@lan.remote_ip=10.0.0.0/8":                                          "caddy.@lan.remote_ip",
 		"'caddy.@outside=not client_ip private_ranges'":                            "caddy.@outside",
@@ -142,5 +146,39 @@ func TestAccessLabelsAreRefusedOnEveryRouteOnceTheUpgradeIsFinished(t *testing.T
 		if err != nil || !warns {
 			t.Errorf("%s: before --finish: warnings = %q, error = %v, want only a warning", keys, warnings, err)
 		}
+	}
+}
+
+func TestServiceThatNginxProxyKeptInternalIsRefused(t *testing.T) {
+	const internal = "environment: [VIRTUAL_HOST=a.test, NETWORK_ACCESS=internal]"
+	envFile := filepath.Join(t.TempDir(), "web.env")
+	if err := os.WriteFile(envFile, []byte("VIRTUAL_HOST=a.test\nNETWORK_ACCESS=internal\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	for _, keys := range []string{internal, "env_file: " + envFile} {
+		_, err := readAccessLabels(t, Input{}, fsm.NewestLevel, withHosts+keys, "")
+		text := fmt.Sprint(err)
+		if !strings.Contains(text, openToEveryone) || !strings.Contains(text, "NETWORK_ACCESS") {
+			t.Errorf("%s: error = %v, want a refusal that names NETWORK_ACCESS", keys, err)
+		}
+	}
+
+	for _, keys := range []string{
+		internal,
+		"x-orch: {hosts: [a.test], allow: [10.0.0.0/8]}, " + internal,
+		withHosts + "environment: [VIRTUAL_HOST=a.test, NETWORK_ACCESS=external]",
+		withHosts + "environment: [NETWORK_ACCESS=internal]", // the application's own variable
+	} {
+		if _, err := readAccessLabels(t, Input{}, fsm.NewestLevel, keys, ""); err != nil {
+			t.Errorf("%s: error = %v, want none", keys, err)
+		}
+	}
+}
+
+func TestAdviceToRemoveAProxyAsksForItsAccessRules(t *testing.T) {
+	_, err := readAccessLabels(t, Input{}, fsm.NewestLevel, "expose: [80]", traefikService)
+	if want := "basic_auth or allow wherever this proxy restricts access"; !strings.Contains(fmt.Sprint(err), want) {
+		t.Errorf("error = %v, want %q", err, want)
 	}
 }

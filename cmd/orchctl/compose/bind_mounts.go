@@ -81,7 +81,10 @@ func isEngineSocket(source string) bool { return engineSocketRE.MatchString(sour
 func socketRefusal(s types.ServiceConfig) string {
 	const text = "the Docker socket cannot be mounted, because it gives root access to the node"
 	if routerImageRE.MatchString(s.Image) {
-		return text + ". The cluster routes by host name and gets certificates itself: remove this service, and give each web service 'x-orch: {hosts: [example.com]}'"
+		// The proxy's own configuration leaves the file with it, so no later check can see its access rules.
+		return text + ". The cluster routes by host name and gets certificates itself: remove this service, " +
+			"and give each web service 'x-orch: {hosts: [example.com]}'. Add basic_auth or allow wherever this " +
+			"proxy restricts access, as with an entry point's middlewares, client certificates, htpasswd or vhost.d"
 	}
 	return text + ": remove the mount if the service works without it, or run the service outside the cluster"
 }

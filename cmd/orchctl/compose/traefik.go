@@ -15,7 +15,7 @@ import (
 )
 
 var (
-	traefikRouterRE = lazyregexp.New(`^traefik\.http\.routers\.([^.]+)\.(rule|middlewares)$`)
+	traefikRouterRE = lazyregexp.New(`^traefik\.http\.routers\.([^.]+)\.(rule|middlewares|tls\.options)$`)
 	traefikPortRE   = lazyregexp.New(`^traefik\.http\.services\.([^.]+)\.loadbalancer\.server\.port$`)
 	// hostMatcherRE captures the arguments of Host(…), which may stand in parentheses.
 	hostMatcherRE = lazyregexp.New(`(?i)^[\s(]*Host\s*\(([^()]*)\)[\s)]*$`)
