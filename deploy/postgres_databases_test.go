@@ -113,6 +113,20 @@ func TestPostgresExtensionsAndCopies(t *testing.T) {
 	c.checkAppWithExtension()
 }
 
+func TestPostgresRecoveryWithAnotherRolesTable(t *testing.T) {
+	t.Parallel()
+	const revoke = `REVOKE orch_confined FROM "shop"`
+	c := startImageContainer(t)
+	c.run(serverScript)
+	c.run(`databases create shop; databases create wiki; q shop 'CREATE TABLE t ()'; databases dump >/databases/dump`)
+	c.expectFailure("databases restore shop 1a </databases/dump", revoke)
+
+	c.run(serverScript)
+	c.expectFailure("databases recover 1a </databases/dump", revoke)
+	c.run(`q "$(url wiki)" SELECT; q postgres '` + revoke + `'; databases recover 1a </databases/dump`)
+	c.expect(`q shop "SELECT tableowner FROM pg_tables WHERE tablename = 't'"`, "postgres")
+}
+
 func (c imageContainer) checkCreate() {
 	first := c.run("databases create shop")
 	c.run(`databases create my-blog; q "$(url shop)" "ALTER ROLE shop PASSWORD 'other'"; q postgres 'CREATE DATABASE later'`)
