@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"orch/scripts/testkit/testutil"
@@ -22,5 +23,26 @@ func TestDatabaseScript(t *testing.T) {
 	t.Logf("%s", out)
 	if err != nil {
 		t.Error(err)
+	}
+}
+
+func TestDatabaseSetupNeedsAPlaceForBackups(t *testing.T) {
+	if _, err := os.Stat("/etc/orch/database"); err == nil {
+		testutil.NotApplicable(t, "this machine has the settings of a real database")
+	}
+	const installing = "installing the server"
+	node := map[string]string{
+		"id": "echo 0", "orchctl": `echo '"addr": "10.9.9.1"'`, "ip": "echo lo",
+		"pg_lsclusters": "true", "apt-get": "echo " + installing + "; exit 1",
+	}
+
+	out, err := runWithPrograms(t, node, "database")
+	if err == nil || !strings.Contains(out, "expected --save-to") || strings.Contains(out, installing) {
+		t.Errorf("without --save-to: output = %q, error = %v, want a refusal before any change", out, err)
+	}
+
+	out, err = runWithPrograms(t, node, "database", "--save-to", t.TempDir())
+	if !strings.Contains(out, installing) {
+		t.Errorf("with --save-to: output = %q, error = %v, want the setup to begin", out, err)
 	}
 }

@@ -103,7 +103,7 @@ same "rows in the previous database" "$(runuser -u postgres -- psql -XAtqc 'SELE
 
 # If the settings are lost, setup must not generate a new password for the existing role.
 mv /etc/orch/database "$top/aside"
-! database 2>"$top/output" || fail "setup generated a new password"
+! database --save-to "$top/saved" 2>"$top/output" || fail "setup generated a new password"
 grep -q 'restore that file' "$top/output" || fail "$(cat "$top/output")"
 mv "$top/aside" /etc/orch/database
 database >/dev/null
