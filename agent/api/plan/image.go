@@ -42,17 +42,10 @@ func ScalesUnasked(v *fsm.State, spec appspec.Spec) bool {
 
 // CheckImageVolumes refuses a spec that would lose what it writes to the VOLUMEs at paths without having asked for
 // replicas. Only the container of a service with scale.max: 1 stays with such data.
-func CheckImageVolumes(v *fsm.State, spec appspec.Spec, image fsm.Image, paths []string) error {
+func CheckImageVolumes(v *fsm.State, spec appspec.Spec, paths []string) error {
 	isAtRisk := func(target string) bool { return !StoresPath(spec, target) && !appspec.IsScratchDirectory(target) }
 	i := slices.IndexFunc(paths, isAtRisk)
 	if i < 0 || v.AtLevel() < fsm.SafeDefaultsLevel || !ScalesUnasked(v, spec) {
-		return nil
-	}
-
-	// 'orchctl get' leaves out a scale.max that equals the default, and its output must still apply.
-	sv, _ := v.Service(spec.Name)
-	isUnchanged := len(Diff(sv.Spec, spec)) == 0 && !sv.Newest().Retagged(spec, image)
-	if isUnchanged && sv.Newest().Marks.SafeDefaults && !sv.Removing {
 		return nil
 	}
 

@@ -143,7 +143,7 @@ func (s *Server) planImage(
 	defer cancel()
 
 	paths, err := readImageVolumes(ctx, reader, spec.Image, image)
-	if err := plan.CheckImageVolumes(s.view(), spec, image.Image, paths); err != nil && !isRestore(r) {
+	if err := plan.CheckImageVolumes(s.view(), spec, paths); err != nil && !isRestore(r) {
 		return image, nil, nil, err
 	}
 	notes = plan.ImageVolumeWarnings(spec, paths)
@@ -175,7 +175,7 @@ func (s *Server) checkUnplannedImageVolumes(r *http.Request, spec appspec.Spec, 
 	defer cancel()
 
 	paths, _ := readImageVolumes(ctx, reader, spec.Image, image) // as in a plan, a failure stops no deployment
-	return plan.CheckImageVolumes(v, spec, image.Image, paths)
+	return plan.CheckImageVolumes(v, spec, paths)
 }
 
 // readImageVolumes returns the VOLUMEs of an image. The result is nil only if they are unknown.

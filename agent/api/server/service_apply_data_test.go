@@ -100,7 +100,7 @@ func TestImageVolumeNeedsAMountOrAScale(t *testing.T) {
 	})
 }
 
-// The output of 'orchctl get' leaves out a scale.max of 10.
+// The output of 'orchctl get' states a scale.max of 10, although that is the default.
 func TestImageVolumeAllowsTheOutputOfGet(t *testing.T) {
 	n, client := dataCase{}.start(t, "/data")
 	if err := client.Apply(t.Context(), parseKeys(t, "scale: {max: 10}"), api.ApplyOptions{}); err != nil {
@@ -119,6 +119,11 @@ func TestImageVolumeAllowsTheOutputOfGet(t *testing.T) {
 
 	if p, err := client.Plan(t.Context(), specs[0], api.ApplyOptions{}); err != nil || !p.Idle() {
 		t.Errorf("plan = %+v, %v; want no change for\n%s", p.Changes, err, file)
+	}
+
+	specs[0].Image = "db:2"
+	if err := client.Apply(t.Context(), specs[0], api.ApplyOptions{}); err != nil {
+		t.Errorf("apply with another image = %v, want no error for\n%s", err, file)
 	}
 }
 

@@ -13,7 +13,8 @@ import (
 	"orch/fsm/appspec"
 )
 
-// Marshal returns a file that Parse reads back as the same spec. Default values are omitted.
+// Marshal returns a file that Parse reads back as the same spec. Default values are omitted, except a
+// scale.max that asks for replicas.
 func Marshal(spec appspec.Spec) ([]byte, error) {
 	spec.DefaultsLevel = 0 // set by the cluster that the file is applied to
 	var root yaml.Node
@@ -49,6 +50,9 @@ func Marshal(spec appspec.Spec) ([]byte, error) {
 		}
 		if parsed[0].Source.DefaultScale && slices.ContainsFunc(spec.Volumes, lacksScope) {
 			return false // without scale.max, the file would ask for one container
+		}
+		if parsed[0].Source.DefaultScale && !spec.Source.DefaultScale && spec.Scale.Max > 1 {
+			return false // without scale.max, the file would be refused if its image has a VOLUME
 		}
 		got, err := json.Marshal(parsed[0])
 		return err == nil && bytes.Equal(got, want)

@@ -21,8 +21,8 @@ func (a Commands) Get() *cobra.Command {
 		Use: "get [SERVICE…]", Short: "Print service specs in a form that can be applied again",
 		SuggestFor: []string{"inspect", "show"},
 		Long: `Print service specs in a form that can be applied again. Without arguments, all services
-are printed. Default values are omitted. Secrets stay encrypted: this cluster can read them,
-but another cluster needs the plain values.`,
+are printed. Most default values are omitted. Secrets stay encrypted: this cluster can read
+them, but another cluster needs the plain values.`,
 		Example: "  orchctl get acts > acts.yaml\n  orchctl get acts --revision 3 | orchctl apply -f -",
 	}
 	cmd.Flags().Uint64Var(&revision, "revision", 0, "Print this revision (see 'orchctl history')")
