@@ -358,7 +358,7 @@ func (a Commands) restoreServices(ctx context.Context, c *api.Client, from, to *
 		s, _ := from.Service(p.Service)
 		old, _ := to.Service(p.Service)
 		if to.AtLevel() >= fsm.DeploymentLevel {
-			s.Spec.Source.Marks = s.Newest().Marks.WithLasting(old.Newest().Marks)
+			s.Spec.Source.Marks = restoredMarks(s, old)
 		}
 		if err := restoreService(ctx, c, s, old, p); err != nil {
 			return fmt.Errorf("service %s: %w", s.Name, err)
@@ -375,6 +375,16 @@ func (a Commands) restoreServices(ctx context.Context, c *api.Client, from, to *
 		result += "; " + await.UnknownResult("SERVICE")
 	}
 	return errors.Join(a.PrintResult(nil, "\n%s", result), heldMigrationsError(plan))
+}
+
+// restoredMarks returns the marks with which s replaces old, which is zero for a new service.
+func restoredMarks(s, old fsm.Service) appspec.SpecMarks {
+	current := old.Newest().Marks
+	marks := s.Newest().Marks.WithLasting(current)
+	if current.SafeDefaults && appspec.SameContainers(old.Spec, s.Spec) { // they may have written to newer mounts
+		marks.UnsavedMounts = current.UnsavedMounts
+	}
+	return marks
 }
 
 // withEffectiveScale sets the scale to one container for each service that a shared volume limits

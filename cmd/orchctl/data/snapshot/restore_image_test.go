@@ -43,7 +43,7 @@ func saveFailedMigration(t *testing.T, imageOf func(version int) string) (l *cli
 
 func TestSnapshotRestoreLeavesOutUnfinishedUpdates(t *testing.T) {
 	_, file := saveFailedMigration(t, func(version int) string { return fmt.Sprint("shop:", version) })
-	target := serveEmptyCluster(t)
+	target := serveOtherCluster(t)
 	clitest.WantOutput(t, "snapshot restore --yes "+file, "migrate add shop:1", "web add shop:1", "worker add (stopped) shop:2",
 		"Service migrate returns as revision 1: its update to revision 2 (shop:2) had failed, and is left out.",
 		"Service web returns as revision 1: its update to revision 2 (shop:2) had not finished", "Service worker has never run")
@@ -74,6 +74,6 @@ func TestSnapshotRestoreReturnsToTheBuildThatServed(t *testing.T) {
 	clitest.MustRun(t, "start", "migrate", "--wait", "0")
 	clitest.WantOutput(t, "snapshot restore --yes "+file, "0 services restored")
 
-	serveEmptyCluster(t)
+	serveOtherCluster(t)
 	clitest.WantOutput(t, "snapshot restore --yes "+file, "push that of revision 1 as shop first")
 }

@@ -33,7 +33,7 @@ func planMigrations(ctx context.Context, c *api.Client, saved, restored, cluster
 		original, _ := saved.Service(s.Name)
 		neverRan := step.LeftOut != nil && step.LeftOut.Awaits != ""
 		old, exists := cluster.Service(s.Name)
-		if original.Stopped || neverRan || !mayHaveData(cluster, s) {
+		if original.Stopped || neverRan || !mayHaveData(saved, cluster, s) {
 			continue
 		}
 
@@ -92,21 +92,31 @@ func migratesAfterRollback(v *fsm.State, s fsm.Service, revision uint64) (bool, 
 
 // mayHaveData reports whether a service of a snapshot may find data in the cluster. A project that has run here needs
 // no volume for that: its database may be elsewhere.
-func mayHaveData(cluster *fsm.State, s fsm.Service) bool {
+func mayHaveData(saved, cluster *fsm.State, s fsm.Service) bool {
 	project := s.Spec.Project
-	_, exists := cluster.Service(s.Name)
+	if project == "" { // the snapshot's services without a project count as one, which has run in its own cluster
+		isRelated := func(other fsm.Service) bool { return other.Spec.Project == "" && isInCluster(cluster, other) }
+		return saved.ClusterID == cluster.ClusterID || slices.ContainsFunc(saved.Services, isRelated)
+	}
+
 	hasRun := len(cluster.ProjectServices(project)) > 0 || cluster.History(project).Latest().Number != 0
-	if exists || (project != "" && hasRun) {
+	isOfProject := func(r fsm.VolumeRecord) bool { return r.Project == project && hasData(r) }
+	return hasRun || isInCluster(cluster, s) || slices.ContainsFunc(cluster.Volumes, isOfProject)
+}
+
+// isInCluster reports whether the cluster has a service of a snapshot, or data in one of its volumes.
+func isInCluster(cluster *fsm.State, s fsm.Service) bool {
+	if _, exists := cluster.Service(s.Name); exists {
 		return true
 	}
 
 	return slices.ContainsFunc(cluster.Volumes, func(r fsm.VolumeRecord) bool {
 		_, isMounted := s.Spec.Volume(r.Name())
-		hasData := r.State != fsm.VolumeNew && r.Node != ""
-		isOfProject := project != "" && r.Project == project
-		return hasData && (isMounted || isOfProject)
+		return isMounted && hasData(r)
 	})
 }
+
+func hasData(r fsm.VolumeRecord) bool { return r.State != fsm.VolumeNew && r.Node != "" }
 
 // describeMigration returns a text such as "before: shop migrate".
 func describeMigration(s fsm.Service) string {

@@ -103,12 +103,48 @@ func TestSnapshotRestoreMigratesServiceBesideOthersWithoutAProject(t *testing.T)
 	applyWeb(t, "image: 'web:1', before: [migrate]")
 	clitest.MustRun(t, "snapshot", "save", file)
 
-	l := serveEmptyCluster(t)
+	l := serveOtherCluster(t)
 	clitest.WriteTestFile(t, "blog.yaml", "{name: blog, image: 'blog:1', private: true}")
 	clitest.MustRun(t, "apply", "-f", "blog.yaml")
 
 	clitest.MustRun(t, "snapshot", "restore", "--yes", file)
 	wantWeb(t, l, "web:1 before")
+}
+
+// serveOtherCluster is serveEmptyCluster with another cluster ID.
+func serveOtherCluster(t *testing.T) *clitest.FakeLeader {
+	l := clitest.ServeFakeLeader(t)
+	l.Store = fsm.NewStore()
+	clitest.Propose(t, l, fsm.InitCluster{ClusterID: "c2", Level: fsm.NewestLevel})
+	return l
+}
+
+func TestSnapshotRestoreHoldsMigrationOfServiceWithoutAProject(t *testing.T) {
+	applyDB := func(t *testing.T) {
+		clitest.WriteTestFile(t, "db.yaml", "{name: db, image: 'db:1', private: true}")
+		clitest.MustRun(t, "apply", "-f", "db.yaml")
+	}
+
+	for name, serve := range map[string]func(*testing.T) *clitest.FakeLeader{
+		"its own cluster": serveEmptyCluster,
+		"beside its database": func(t *testing.T) *clitest.FakeLeader {
+			l := serveOtherCluster(t)
+			applyDB(t)
+			return l
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			serveEmptyCluster(t)
+			file := t.TempDir() + "/web.snap"
+			applyDB(t)
+			applyWeb(t, "image: 'web:1', before: [migrate]")
+			clitest.MustRun(t, "snapshot", "save", file)
+
+			l := serve(t)
+			clitest.WantRejected(t, "snapshot restore --yes "+file, "still stopped: web (before: migrate)")
+			wantWeb(t, l, "web:1 stopped before")
+		})
+	}
 }
 
 func TestSnapshotRestoreAllowsChangesThatRunNoMigration(t *testing.T) {

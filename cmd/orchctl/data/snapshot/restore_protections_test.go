@@ -138,3 +138,21 @@ func TestSnapshotRestoreKeepsWhatIsKnownOfUnsavedMounts(t *testing.T) {
 		})
 	}
 }
+
+// A source mount that is left out changes no spec.
+func TestSnapshotRestoreKeepsUnsavedMountsOfContainersThatStay(t *testing.T) {
+	l := serveEmptyCluster(t)
+	spec := appspec.Spec{Name: "shop", Image: "shop:1"}.WithDefaults()
+	marks := appspec.SpecMarks{Compose: true, SafeDefaults: true}
+	clitest.Propose(t, l, fsm.PutService{Spec: spec, Marks: marks})
+	clitest.MustRun(t, "snapshot", "save", "old.snap")
+
+	marks.UnsavedMounts = ".:/app\n"
+	clitest.Propose(t, l, fsm.PutService{Spec: spec, Marks: marks})
+	clitest.Propose(t, l, fsm.ManualScale{Service: "shop", Count: 2})
+
+	clitest.WantOutput(t, "snapshot restore --yes old.snap", "1 service restored")
+	if got := clitest.NewestOf(l, "shop").Marks; got != marks {
+		t.Errorf("marks = %+v, want %+v", got, marks)
+	}
+}
