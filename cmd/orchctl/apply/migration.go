@@ -16,9 +16,14 @@ import (
 // Only the file shows which services run the same code. So an apply names the migrations that each service waits
 // for, and the cluster does the waiting; see fsm.Migration.
 
-// migrationsByService returns, for each service without a before command, those with one that have the same code.
-// It leaves out a service that waits for the first one, directly or through others.
+// migrationsByService is AwaitedMigrations for the services of a file.
 func migrationsByService(specs []appspec.Spec, builds []compose.Build) map[string][]string {
+	return AwaitedMigrations(specs, func(a, b appspec.Spec) bool { return hasSameCode(a, b, builds) })
+}
+
+// AwaitedMigrations returns, for each service without a before command, those with one that have the same code.
+// It leaves out a service that waits for the first one, directly or through others.
+func AwaitedMigrations(specs []appspec.Spec, sharesCode func(a, b appspec.Spec) bool) map[string][]string {
 	needs := map[string][]string{}
 	for _, s := range specs {
 		needs[s.Name] = slices.Collect(maps.Keys(s.DependsOn))
@@ -38,7 +43,7 @@ func migrationsByService(specs []appspec.Spec, builds []compose.Build) map[strin
 
 		for _, s := range specs {
 			mayWait := len(s.Before) == 0 && !s.RunOnce && !needed[s.Name]
-			if mayWait && s.Project == migrating.Project && hasSameCode(s, migrating, builds) {
+			if mayWait && s.Project == migrating.Project && sharesCode(s, migrating) {
 				migrations[s.Name] = append(migrations[s.Name], migrating.Name)
 				needs[s.Name] = append(needs[s.Name], migrating.Name)
 			}

@@ -36,6 +36,7 @@ deny, basic_auth and private. It is safe to repeat a restore. It does not wait f
 A restore runs no before command or one-time service for a project that has run in this cluster,
 or has data there. It refuses such a change to a running service. A service that is stopped or
 missing is restored stopped, and the restore fails: 'orchctl start' then runs the command.
+The same holds for a service that would start the image of such a before command: start it last.
 
 A snapshot does not contain volume data. A volume of scope cluster or replica that had data does
 not start empty: its services wait until a node has its directory, or until you import it.
@@ -268,7 +269,9 @@ type restoreStep struct {
 	KeptProtections []string `json:"kept_protections,omitempty"`
 	// Runs describes the before command or the one-time run that the service starts with.
 	Runs string `json:"runs,omitempty"`
-	held bool   // it ran in the snapshot, but must not start Runs unasked
+	// After are the stopped services whose before command must succeed before this one starts their code.
+	After []string `json:"after,omitempty"`
+	held  bool     // it ran in the snapshot, but stays stopped because of Runs or After
 
 	LeftOut *snapshot.LeftOut `json:"left_out,omitempty"`
 	image   imageChoice
@@ -292,6 +295,10 @@ func (p restoreStep) describe(w io.Writer) {
 		cli.Fprintf(w, "\nService %s runs a command once it is started (%s).\n", p.Service, p.Runs)
 	} else if p.Runs != "" {
 		cli.Fprintf(w, "\nService %s runs a command (%s).\n", p.Service, p.Runs)
+	}
+	if len(p.After) > 0 {
+		cli.Fprintf(w, "\nService %s needs the migration of %s, so start that first.\n",
+			p.Service, strings.Join(p.After, " and of "))
 	}
 }
 

@@ -1,14 +1,18 @@
 package snapshot
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"strings"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/apply"
 	"orch/cmd/orchctl/cli"
+	"orch/cmd/orchctl/compose"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // planMigrations notes in each step the command that it makes due. A restore takes no checkpoint, and the data may
@@ -17,7 +21,7 @@ import (
 //
 // saved has the services as the snapshot has them, and restored as they will be applied.
 func planMigrations(ctx context.Context, c *api.Client, saved, restored, cluster *fsm.State, plan []restoreStep) error {
-	var refused []restoreStep
+	pending := map[string]bool{}
 	for i := range plan {
 		step := &plan[i]
 		s, _ := restored.Service(step.Service)
@@ -30,26 +34,78 @@ func planMigrations(ctx context.Context, c *api.Client, saved, restored, cluster
 		}
 
 		step.Runs = describeMigration(s)
-		original, _ := saved.Service(s.Name)
-		neverRan := step.LeftOut != nil && step.LeftOut.Awaits != ""
-		old, exists := cluster.Service(s.Name)
-		if original.Stopped || neverRan || !mayHaveData(saved, cluster, s) {
+		if mayHaveData(saved, cluster, s) {
+			pending[s.Name] = true
+			step.hold(saved)
+		}
+	}
+
+	holdWorkers(saved, cluster, plan, pending)
+	return checkNoneRuns(cluster, plan)
+}
+
+// hold restores a service stopped, if it ran in the snapshot. Otherwise it is stopped anyway.
+func (p *restoreStep) hold(saved *fsm.State) {
+	original, _ := saved.Service(p.Service)
+	neverRan := p.LeftOut != nil && p.LeftOut.Awaits != ""
+	if !original.Stopped && !neverRan {
+		p.Stopped, p.held = true, true
+	}
+}
+
+// holdWorkers holds each service that would start the code of a pending migration on the schema that it has yet to
+// change. pending has the services that stay stopped with a migration ahead of them.
+func holdWorkers(saved, cluster *fsm.State, plan []restoreStep, pending map[string]bool) {
+	var specs []appspec.Spec
+	fingerprints := map[string]string{}
+	for _, step := range plan {
+		s, _ := saved.Service(step.Service)
+		specs = append(specs, s.Spec)
+		fingerprints[s.Name] = s.Newest().Fingerprint
+	}
+
+	migrations := apply.AwaitedMigrations(specs, func(a, b appspec.Spec) bool {
+		isSameBuild := fingerprints[a.Name] != "" && fingerprints[a.Name] == fingerprints[b.Name]
+		return isSameBuild || compose.SameImage(a.Image, b.Image)
+	})
+
+	for i := range plan {
+		step := &plan[i]
+		old, _ := cluster.Service(step.Service)
+		keepsImage := old.Spec.Image == step.Image && step.image.digest == ""
+		if keepsImage && isRunning(cluster, step.Service) {
 			continue
 		}
 
-		if exists && !old.Removing && !old.Stopped {
-			refused = append(refused, *step)
+		step.After = slices.DeleteFunc(migrations[step.Service], func(name string) bool { return !pending[name] })
+		if len(step.After) > 0 {
+			step.hold(saved)
 		}
-		step.Stopped, step.held = true, true
+	}
+}
+
+func isRunning(cluster *fsm.State, service string) bool {
+	s, exists := cluster.Service(service)
+	return exists && !s.Removing && !s.Stopped
+}
+
+// checkNoneRuns refuses a plan that would have to stop a running service in order to hold it.
+func checkNoneRuns(cluster *fsm.State, plan []restoreStep) error {
+	held := heldSteps(plan)
+	var running []string
+	for _, step := range held {
+		if isRunning(cluster, step.Service) {
+			running = append(running, step.Service)
+		}
 	}
 
-	if len(refused) == 0 {
+	if len(running) == 0 {
 		return nil
 	}
-	commands, names := listMigrations(refused)
 	return fmt.Errorf("nothing was done, because these would run on the current data, without a checkpoint: %s\n"+
 		"first return their project with 'orchctl rollback', which runs no migration, or apply its file. "+
-		"To run them all the same: 'orchctl stop %s', repeat the restore, and 'orchctl start %[2]s'", commands, names)
+		"To run them all the same: 'orchctl stop %s', repeat the restore, and %s",
+		describeHeld(held), strings.Join(running, " "), startCommands(held))
 }
 
 // stepMigrates reports whether s has a before command or a one-time run ahead of it after a step. One that a running
@@ -134,23 +190,46 @@ func describeMigration(s fsm.Service) string {
 	return cli.OneLine(strings.Join(parts, "; "))
 }
 
-// listMigrations returns the services of steps with their commands, and as the arguments of a command.
-func listMigrations(steps []restoreStep) (commands, names string) {
-	var described, services []string
+func heldSteps(plan []restoreStep) []restoreStep {
+	return slices.DeleteFunc(slices.Clone(plan), func(step restoreStep) bool { return !step.held })
+}
+
+// describeHeld lists the services of steps, each with its command or with the migrations that it needs.
+func describeHeld(steps []restoreStep) string {
+	var described []string
 	for _, step := range steps {
-		described = append(described, fmt.Sprintf("%s (%s)", step.Service, step.Runs))
-		services = append(services, step.Service)
+		reason := cmp.Or(step.Runs, "needs the migration of "+strings.Join(step.After, " and of "))
+		described = append(described, fmt.Sprintf("%s (%s)", step.Service, reason))
 	}
-	return strings.Join(described, ", "), strings.Join(services, " ")
+	return strings.Join(described, ", ")
+}
+
+// startCommands returns the commands that start the services of steps, with the migrations first.
+func startCommands(steps []restoreStep) string {
+	var migrating, workers []string
+	for _, step := range steps {
+		if len(step.After) == 0 {
+			migrating = append(migrating, step.Service)
+		} else {
+			migrating = append(migrating, step.After...)
+			workers = append(workers, step.Service)
+		}
+	}
+
+	slices.Sort(migrating)
+	text := fmt.Sprintf("'orchctl start %s'", strings.Join(slices.Compact(migrating), " "))
+	if len(workers) > 0 {
+		text += fmt.Sprintf(", followed by 'orchctl start %s'", strings.Join(workers, " "))
+	}
+	return text
 }
 
 // heldMigrationsError names the services that ran in the snapshot, and stay stopped with a migration ahead of them.
 func heldMigrationsError(plan []restoreStep) error {
-	held := slices.DeleteFunc(slices.Clone(plan), func(step restoreStep) bool { return !step.held })
+	held := heldSteps(plan)
 	if len(held) == 0 {
 		return nil
 	}
-	commands, names := listMigrations(held)
 	return fmt.Errorf("still stopped: %s\nthese commands would run on the current data, without a checkpoint: "+
-		"back the data up, and then run 'orchctl start %s'", commands, names)
+		"back the data up, and then run %s", describeHeld(held), startCommands(held))
 }

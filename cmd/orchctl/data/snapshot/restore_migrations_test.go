@@ -191,3 +191,75 @@ func TestSnapshotRestoreLeavesOutUpdateWithoutRepeatingBefore(t *testing.T) {
 	clitest.WantOutput(t, "snapshot restore --yes old.snap", "1 service restored")
 	wantWeb(t, l, "shop")
 }
+
+// saveWorker saves a project whose worker has the code of web, and returns the command that restores it.
+func saveWorker(t *testing.T, workerImage, fingerprint string) (l *clitest.FakeLeader, restore string) {
+	l, file := serveEmptyCluster(t), t.TempDir()+"/shop.snap"
+	deploy(t, l, appspec.Spec{Name: "worker", Image: workerImage}, fingerprint)
+	deploy(t, l, appspec.Spec{Name: "web", Image: "app:1", Before: []string{"migrate"}}, fingerprint)
+	clitest.MustRun(t, "snapshot", "save", file)
+	return l, "snapshot restore --yes " + file
+}
+
+func deploy(t *testing.T, l *clitest.FakeLeader, spec appspec.Spec, fingerprint string) {
+	spec.Project, spec.Private = "shop", true
+	clitest.Propose(t, l, fsm.PutService{Spec: spec.WithDefaults(), Fingerprint: fingerprint})
+	revision := clitest.NewestOf(l, spec.Name).Number
+	clitest.Propose(t, l, fsm.EndRollout{Service: spec.Name, Revision: revision, Outcome: fsm.Good})
+}
+
+func wantWorker(t *testing.T, l *clitest.FakeLeader, want string) {
+	t.Helper()
+	worker, _ := l.View().Service("worker")
+	got := worker.Spec.Image
+	if worker.Stopped {
+		got += " stopped"
+	}
+	if got != want {
+		t.Errorf("worker = %q, want %q", got, want)
+	}
+}
+
+func TestSnapshotRestoreRefusesToUpdateWorkerBeforeItsMigration(t *testing.T) {
+	l, restore := saveWorker(t, "app:1", "")
+	deploy(t, l, appspec.Spec{Name: "worker", Image: "app:2"}, "")
+	deploy(t, l, appspec.Spec{Name: "web", Image: "app:2", Before: []string{"migrate"}}, "")
+	clitest.WantRejectedWithoutChange(t, l, restore, "'orchctl stop worker web'")
+
+	clitest.MustRun(t, "stop", "web")
+	clitest.WantRejectedWithoutChange(t, l, restore, "worker (needs the migration of web)")
+
+	clitest.MustRun(t, "stop", "worker")
+	clitest.WantRejected(t, restore, "'orchctl start web', followed by 'orchctl start worker'")
+	wantWorker(t, l, "app:1 stopped")
+}
+
+func TestSnapshotRestoreAddsWorkerOfHeldMigrationStopped(t *testing.T) {
+	for name, c := range map[string]struct{ image, fingerprint, want string }{
+		"same image":  {"app:1", "", "app:1 stopped"},
+		"same build":  {"worker:1", "build:1", "worker:1 stopped"},
+		"other image": {"worker:1", "", "worker:1"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l, restore := saveWorker(t, c.image, c.fingerprint)
+			deploy(t, l, appspec.Spec{Name: "db", Image: "db:1"}, "")
+			clitest.Propose(t, l, fsm.RemoveService{Name: "web"})
+			clitest.Propose(t, l, fsm.RemoveService{Name: "worker"})
+
+			clitest.WantRejected(t, restore, "web (before: migrate)")
+			wantWorker(t, l, c.want)
+		})
+	}
+}
+
+func TestSnapshotRestoreLeavesWorkerThatNeedsNoMigration(t *testing.T) {
+	l, restore := saveWorker(t, "app:1", "")
+	deploy(t, l, appspec.Spec{Name: "db", Image: "db:1"}, "")
+	clitest.Propose(t, l, fsm.RemoveService{Name: "web"})
+	clitest.WantRejected(t, restore, "still stopped: web (before: migrate)")
+	wantWorker(t, l, "app:1") // it already runs that code
+
+	l = serveEmptyCluster(t)
+	clitest.WantOutput(t, restore, "2 services restored")
+	wantWorker(t, l, "app:1")
+}
