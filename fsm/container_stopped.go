@@ -50,12 +50,14 @@ func (s *State) RememberedContainers(sv Service) []StoppedContainer {
 }
 
 // VolumeUsersWithImageData returns the containers that mount a volume and have data in a VOLUME of their image. Those
-// of a stopped service have only their service, number, node and ImageData.
+// of a stopped service have only their service, number, node and ImageData. They count only if the volume is with
+// their data, because a volume elsewhere may have to move there before they can start.
 func (s *State) VolumeUsersWithImageData(key string) []Container {
+	record, _ := s.Volume(key)
 	users := filter(s.VolumeRows(key), func(row Container) bool { return row.HasImageData() })
 	for _, sv := range s.Services {
 		for _, c := range s.RememberedContainers(sv) {
-			if c.ImageData != "" && sv.Spec.MountsVolume(key, c.Number) {
+			if c.ImageData != "" && sv.Spec.MountsVolume(key, c.Number) && s.SameLocation(record.Node, c.Node) {
 				users = append(users, Container{Service: sv.Name, Number: c.Number, Node: c.Node, ImageData: c.ImageData})
 			}
 		}

@@ -209,6 +209,23 @@ func TestVolumeOfAStoppedServiceStaysWithItsImageData(t *testing.T) {
 	}
 }
 
+func TestImageDataOfAStoppedServicePinNoVolumeOnAnotherNode(t *testing.T) {
+	v := &fsm.State{
+		Nodes: []fsm.Node{{ID: "a"}, {ID: "b"}},
+		Services: []fsm.Service{{
+			Name: "db", Spec: dataSpec("db", appspec.ScopeCluster, 1, "config"), Stopped: true,
+			KeptStopped: []fsm.StoppedContainer{{Number: 1, Node: "a", ImageData: "/store"}},
+		}},
+	}
+
+	for node, want := range map[string]bool{"a": true, "b": false} {
+		v.Volumes = []fsm.VolumeRecord{{Key: v.Services[0].Spec.Volumes[0].Key(1), Node: node}}
+		if got := movesImageDataUser(v, v.Volumes[0]); got != want {
+			t.Errorf("the volume on %s is pinned: %t, want %t", node, got, want)
+		}
+	}
+}
+
 func TestStoppedServiceLeavesImageDataThatIsGivenUp(t *testing.T) {
 	for name, giveUp := range map[string]func(*volumeModel){
 		"abandoned": func(w *volumeModel) { w.drain("a", true) },
