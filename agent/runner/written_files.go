@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -80,13 +81,34 @@ func (r *Runner) hasUnknownMounts(v *fsm.State, c Container) bool {
 
 // unsavedMountsOf returns the mounts to check in a container: those that a request names, and those of its service.
 // The newest revision has them if 1.0.0 has applied the container's own.
-func (r *Runner) unsavedMountsOf(v *fsm.State, c Container, named appspec.UnsavedMounts) []appspec.UnsavedMount {
+func (r *Runner) unsavedMountsOf(v *fsm.State, c Container, q api.WrittenFilesQuery) []appspec.UnsavedMount {
 	if !r.isChecked(v, c) {
 		return nil
 	}
 
 	sv, _ := v.Service(c.Labels[LabelService])
-	return (named + "\n" + sv.Newest().Marks.UnsavedMounts + revisionOfContainer(sv, c).Marks.UnsavedMounts).List()
+	own := revisionOfContainer(sv, c)
+	mounts := (q.Mounts + "\n" + sv.Newest().Marks.UnsavedMounts + own.Marks.UnsavedMounts).List()
+	if !own.Marks.HasUnknownMounts() || v.AtLevel() < fsm.SafeDefaultsLevel {
+		return mounts
+	}
+	return withFormerMounts(mounts, own.Spec, slices.Concat(q.Covered, volumeTargets(v, sv.Name)))
+}
+
+// withFormerMounts adds the targets at which a container of 1.0.0 may have had an anonymous volume. If the first apply
+// mounts something else there, no revision records that volume.
+func withFormerMounts(mounts []appspec.UnsavedMount, own appspec.Spec, targets []string) []appspec.UnsavedMount {
+	for _, target := range targets {
+		target = path.Clean("/" + target) // a request may name anything
+		isListed := slices.ContainsFunc(mounts, func(m appspec.UnsavedMount) bool {
+			return strings.HasPrefix(target+"/", m.Target+"/")
+		})
+		isSaved := slices.ContainsFunc(own.Volumes, func(v appspec.Volume) bool { return v.Target == target })
+		if target != "/" && !isListed && !isSaved {
+			mounts = append(mounts, appspec.UnsavedMount{Target: target})
+		}
+	}
+	return mounts
 }
 
 // WrittenFiles lists what this node's containers of a service have written to their mounts that keep nothing.
@@ -113,7 +135,7 @@ func (r *Runner) WrittenFiles(ctx context.Context, q api.WrittenFilesQuery) (all
 	var lists errgroup.Group
 	lists.SetLimit(maxWrittenListings)
 	for i, c := range containers {
-		listings[i] = written.Listing{Mounts: r.unsavedMountsOf(v, c, q.Mounts), Covered: q.Covered}
+		listings[i] = written.Listing{Mounts: r.unsavedMountsOf(v, c, q), Covered: q.Covered}
 		if c.IsKept() {
 			listings[i].Covered = volumeTargets(v, q.Service)
 		}
@@ -247,7 +269,7 @@ func (r *Runner) listThroughEngine(ctx context.Context, c Container, l *written.
 // killOrKeep is r.kill for a container that is replaced. It keeps one that has written files, or may have.
 func (r *Runner) killOrKeep(ctx context.Context, c Container) error {
 	v := r.views.View()
-	listing := written.Listing{Mounts: r.unsavedMountsOf(v, c, ""), StopAtFirst: true}
+	listing := written.Listing{Mounts: r.unsavedMountsOf(v, c, api.WrittenFilesQuery{}), StopAtFirst: true}
 	hasMounts := len(listing.Mounts) > 0
 
 	var listErr error
@@ -286,7 +308,8 @@ func (r *Runner) killOrKeep(ctx context.Context, c Container) error {
 // stopOrKeep is like killOrKeep for r.stop. A container may write until it has exited.
 func (r *Runner) stopOrKeep(ctx context.Context, c Container, grace time.Duration) (killed bool, err error) {
 	v := r.views.View()
-	mayBeKept := r.isReplacedByRepair(v, c) || r.hasUnknownMounts(v, c) || len(r.unsavedMountsOf(v, c, "")) > 0
+	hasMounts := len(r.unsavedMountsOf(v, c, api.WrittenFilesQuery{})) > 0
+	mayBeKept := r.isReplacedByRepair(v, c) || r.hasUnknownMounts(v, c) || hasMounts
 	if r.cfg.KeptStore == nil || !mayBeKept {
 		return r.stop(ctx, c, grace)
 	}

@@ -14,6 +14,7 @@ import (
 	"orch/agent/api"
 	"orch/agent/runner"
 	"orch/agent/runner/engine"
+	"orch/agent/runner/mounts"
 	"orch/fsm"
 	"orch/fsm/appspec"
 )
@@ -398,4 +399,42 @@ func TestContainerOfAnEarlierReleaseIsKeptUntilItsMountsAreKnown(t *testing.T) {
 		h.replace()
 		h.wantKept()
 	})
+}
+
+// listInCluster sends a query as the API does, which asks only the nodes that may have such files.
+func (h *writingNode) listInCluster(q api.WrittenFilesQuery) []api.WrittenPath {
+	q.Service = "acts"
+	lister := mounts.WrittenFilesLister{Self: "n1", View: h.View, ListLocal: h.runner.WrittenFiles}
+	lister.Client = func(string) (*api.Client, error) { return nil, errors.New("connection refused") }
+
+	return lister.WrittenFiles(h.t.Context(), q).Paths
+}
+
+func TestFirstApplyKeepsTheFilesThatItsNewVolumeHides(t *testing.T) {
+	for dir, isHidden := range map[string]bool{"uploads": true, "other": false} {
+		withWritingNode(t, appspec.SpecMarks{Compose: true}, func(h *writingNode) {
+			id := h.containerID()
+			h.becomeHealthy()
+			h.writeAfter(time.Hour, dir)
+
+			paths := h.listInCluster(api.WrittenFilesQuery{Covered: []string{"/app/uploads", "/", "/../app/none"}})
+			if isListed := len(paths) == 1 && paths[0].Covered; isListed != isHidden {
+				h.t.Errorf("%s: paths = %+v, want only what the volume covers", dir, paths)
+			}
+
+			sv, _ := h.View().Service("acts")
+			sv.Spec.Volumes = []appspec.Volume{{Name: "up", Target: "/app/uploads"}}
+			marks := appspec.SpecMarks{Compose: true, SafeDefaults: true}
+			h.apply(fsm.PutService{Spec: sv.Spec.WithDefaults(), Marks: marks})
+			h.apply(fsm.Drain{Row: h.row(1).Row(), Deadline: time.Now().UnixMilli()})
+			h.apply(fsm.Stop{Row: h.row(1).Row()})
+			h.advance(time.Minute)
+
+			if isHidden {
+				h.wantKept(id)
+			} else {
+				h.wantKept()
+			}
+		})
+	}
 }

@@ -65,9 +65,8 @@ type seenStart struct {
 // needsStartRecord includes the Compose services of 1.0.0, whose next apply names their mounts.
 func needsStartRecord(v *fsm.State, sv fsm.Service, row fsm.Container) bool {
 	marks := sv.RevisionOf(row).Marks
-	mayHaveMounts := marks.Compose && !marks.SafeDefaults
 	hasMounts := marks.UnsavedMounts != "" || sv.Newest().Marks.UnsavedMounts != ""
-	return (mayHaveMounts || hasMounts) && checksWrittenFiles(v, sv)
+	return (marks.HasUnknownMounts() || hasMounts) && checksWrittenFiles(v, sv)
 }
 
 // observeStarts records, in the background, each start that has become healthy.

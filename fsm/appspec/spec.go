@@ -188,6 +188,9 @@ type SpecMarks struct {
 	ForRun bool `json:"for_run,omitempty" level:"23"`
 }
 
+// HasUnknownMounts reports whether 1.0.0 has converted the spec from a Compose file, and so recorded no UnsavedMounts.
+func (m SpecMarks) HasUnknownMounts() bool { return m.Compose && !m.SafeDefaults }
+
 // WithLasting returns m with those marks of other that are about the service, and not about one of its revisions.
 // An unchanged apply stores them, and a rollback keeps them.
 func (m SpecMarks) WithLasting(other SpecMarks) SpecMarks {

@@ -12,6 +12,7 @@ import (
 
 	"orch/agent/api"
 	"orch/fsm"
+	"orch/fsm/appspec"
 )
 
 // writtenFilesTimeout bounds the wait for a node. That node ends its listing earlier.
@@ -90,10 +91,14 @@ func nodesToCheck(v *fsm.State, q api.WrittenFilesQuery) (nodes []string) {
 		return nodesThatMayKeep(v, sv)
 	}
 
-	hasMounts := q.Mounts != "" || sv.Newest().Marks.UnsavedMounts != ""
+	mayHaveMounts := func(marks appspec.SpecMarks) bool {
+		return marks.UnsavedMounts != "" || (marks.HasUnknownMounts() && len(q.Covered) > 0)
+	}
+
+	hasMounts := q.Mounts != "" || mayHaveMounts(sv.Newest().Marks)
 	for _, row := range v.Rows(q.Service) {
 		nodes = append(nodes, row.Node)
-		hasMounts = hasMounts || sv.RevisionOf(row).Marks.UnsavedMounts != ""
+		hasMounts = hasMounts || mayHaveMounts(sv.RevisionOf(row).Marks)
 	}
 	if !hasMounts {
 		return nil
