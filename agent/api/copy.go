@@ -11,10 +11,12 @@ import (
 
 // CopyContainer is a container whose files can be copied.
 type CopyContainer struct {
-	Number int    `json:"number"` // 0 for a one-off container, which is listed only once it is kept
+	Number int    `json:"number"`
 	Node   string `json:"node"`
 	// Kept is when it was replaced, for a previous container.
 	Kept time.Time `json:"kept,omitzero"`
+	// OneOff is set if 'orchctl run' has kept the container. No replica has its number.
+	OneOff bool `json:"one_off,omitempty"`
 }
 
 // CopyContainers are the containers of a service, with the one to prefer first.

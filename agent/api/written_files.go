@@ -50,6 +50,8 @@ type WrittenPath struct {
 	Covered bool `json:"covered,omitempty"`
 	// Kept is set for a container that was replaced, and that 'orchctl cp --previous' reads.
 	Kept bool `json:"kept,omitempty"`
+	// OneOff is set if 'orchctl run' has kept the container.
+	OneOff bool `json:"one_off,omitempty"`
 
 	Files      int       `json:"files"`
 	Newest     string    `json:"newest"`

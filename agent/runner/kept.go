@@ -27,6 +27,8 @@ const (
 	EventKept = "kept"
 	// keptMarker is a file in the directory of a kept container's files. It holds the container's new name.
 	keptMarker = ".kept"
+	// minOneOffNumber gives kept one-off containers nine digits, so that their random numbers do not collide.
+	minOneOffNumber = 100_000_000
 )
 
 // KeptStore is an engine that can keep containers.
@@ -128,7 +130,8 @@ func (r *Runner) markKept(ctx context.Context, c Container, reason string) error
 	k := keptKeyOf(c)
 	r.log.Info("container kept", "service", k.service, "number", k.number, "container", name, "reason", reason)
 	r.kept.queueNote(fsm.Note{
-		ID: fmt.Sprintf("kept-%.12s", c.ID), What: EventKept, Service: k.service, Number: k.number, Node: r.cfg.Node,
+		ID: fmt.Sprintf("kept-%.12s", c.ID), What: EventKept, Service: k.service, Number: rowKeyOf(c).number,
+		Node: r.cfg.Node,
 		Reason: fmt.Sprintf("the old container is kept for 7 days, and 'orchctl cp --previous %s:PATH .' reads its files, because %s",
 			k, reason),
 	})
@@ -137,21 +140,27 @@ func (r *Runner) markKept(ctx context.Context, c Container, reason string) error
 	return r.markFilesKept(c, name)
 }
 
-// keptKeyOf returns the key under which a container is kept. A one-off container has the number 0, so it takes the
-// place of an earlier one-off container, and never that of a replica's.
+// keptKeyOf returns the key under which a container is kept. A one-off container has a number of its own, which no
+// replica has, so it takes the place of no other container.
 func keptKeyOf(c Container) rowKey {
-	if c.Labels[LabelTask] != "" {
-		return rowKey{service: c.Labels[LabelService]}
+	if !isOneOff(c) {
+		return rowKeyOf(c)
 	}
-	return rowKeyOf(c)
+
+	id, _ := strconv.ParseUint(c.Labels[LabelTask], 10, 64) // see RunOneOff
+	return rowKey{c.Labels[LabelService], minOneOffNumber + int(id%(9*minOneOffNumber))}
 }
+
+// isOneOff is for containers that may be kept, which those of jobs and of before never are.
+func isOneOff(c Container) bool { return c.Labels[LabelTask] != "" }
 
 // createdName returns the name with which a container was created, which the directory of its files has too.
 func (r *Runner) createdName(c Container) string {
 	k := keptKeyOf(c)
 	row := fsm.Container{Service: k.service, Number: k.number, Generation: labeledVersion(c).generation}
-	if id := c.Labels[LabelTask]; id != "" {
-		row.Generation, _ = strconv.ParseUint(id, 10, 64) // see RunOneOff
+	if isOneOff(c) {
+		row.Number = 0
+		row.Generation, _ = strconv.ParseUint(c.Labels[LabelTask], 10, 64) // see RunOneOff
 	}
 	return Name(r.cfg.ClusterID(), row)
 }
@@ -215,7 +224,7 @@ func withoutKept(list []Container) (others, kept []Container) {
 	return others, kept
 }
 
-// KeptContainer is a stopped container that a replica had earlier, or with Number 0, a one-off container.
+// KeptContainer is a stopped container that a replica had earlier, or a one-off container.
 type KeptContainer struct {
 	Container
 	Number int

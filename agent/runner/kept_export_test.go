@@ -3,6 +3,8 @@ package runner
 import (
 	"context"
 	"time"
+
+	"orch/agent/api"
 )
 
 // KeepContainer keeps a container as an operation would.
@@ -17,4 +19,9 @@ func (r *Runner) ReconcileTasks(ctx context.Context, c Container) {
 }
 
 // CopyCommand is what the warning of a one-off container suggests.
-var CopyCommand = copyCommand
+func CopyCommand(service string, number int, p api.WrittenPath) string {
+	return copyCommand(rowKey{service, number}, p)
+}
+
+// MaxKeptOneOffs is where a node refuses further one-off commands.
+const MaxKeptOneOffs = maxKeptOneOffs

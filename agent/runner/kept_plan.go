@@ -23,8 +23,8 @@ type keptPlan struct {
 	remove []Container
 }
 
-// planKept keeps the newest container of each replica, and the newest one-off container of each service, until it
-// expires or its service is removed.
+// planKept keeps the newest container of each replica, and every one-off container, until it expires
+// or its service is removed.
 func planKept(v *fsm.State, kept []Container, now time.Time) (plan keptPlan) {
 	newestFirst := slices.SortedFunc(slices.Values(kept), func(a, b Container) int {
 		return b.KeptSince().Compare(a.KeptSince())

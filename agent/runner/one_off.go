@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 
+	"orch/agent/runner/written"
 	"orch/fsm"
 )
 
@@ -44,6 +45,10 @@ func (r *Runner) RunOneOff(ctx context.Context, row fsm.Container, command OneOf
 		return 0, fmt.Errorf("%w: that revision of %s is no longer kept", fsm.ErrStale, row.Service)
 	}
 
+	if err := r.makeRoomForOneOff(ctx, revision, command); err != nil {
+		return 0, err
+	}
+
 	if r.cfg.Image != nil { // an earlier revision's image is fetched only now; prepareSpecAs reports a failure
 		r.cfg.Image(ctx, revision)
 	}
@@ -67,6 +72,7 @@ func (r *Runner) RunOneOff(ctx context.Context, row fsm.Container, command OneOf
 
 	setOneOff(&spec, r.taskLabels(revision.Spec, id))
 	spec.Labels[LabelServiceAdded] = strconv.FormatInt(sv.Added, 10) // it may be kept, but not for another service
+	spec.Labels[LabelRevision] = strconv.FormatUint(revision.Number, 10)
 	command.setIn(&spec)
 
 	ended, err := r.admitStart(ctx, spec.Name, revision.Spec, replica)
@@ -80,10 +86,12 @@ func (r *Runner) RunOneOff(ctx context.Context, row fsm.Container, command OneOf
 	}
 
 	var lost lostFiles
+	c := Container{Name: spec.Name, Labels: spec.Labels}
 	if !command.DiscardsFiles {
 		spec.AfterExit = func(id string) bool {
-			lost = r.listLostFiles(ctx, revision, id)
-			lost.isKept = r.keepOneOff(ctx, Container{ID: id, Name: spec.Name, Labels: spec.Labels}, lost)
+			c.ID = id
+			lost = r.listLostFiles(ctx, c, written.Listing{Mounts: r.oneOffMounts(revision)})
+			lost.isKept = r.keepOneOff(ctx, c, lost)
 			return lost.isKept
 		}
 	}
@@ -96,7 +104,7 @@ func (r *Runner) RunOneOff(ctx context.Context, row fsm.Container, command OneOf
 		err = r.syncVolumes(revision.Spec, replica)
 	}
 
-	if text := lost.describe(row.Service); text != "" {
+	if text := lost.describe(keptKeyOf(c)); text != "" {
 		command.Warn(text)
 	}
 	if err == nil && code == 0 && lost.hasData {

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"orch/agent/api"
+	"orch/agent/runner/engine"
 	"orch/agent/runner/written"
 	"orch/fsm"
 	"orch/fsm/appspec"
@@ -18,6 +19,9 @@ import (
 // What a one-off container writes to a mount that keeps nothing would be on the user's machine under Compose. So the
 // container is kept, and the user is told how to copy the files. Only uploads and databases fail the command, because
 // the service needs them, while a migration that has succeeded may well rewrite a generated file.
+
+// maxKeptOneOffs limits the one-off containers that a node keeps for a service. Concurrent commands may exceed it.
+const maxKeptOneOffs = 20
 
 var errDataLost = fmt.Errorf("%w: the command succeeded, but the uploads or databases that it wrote are in no volume: "+
 	"mount a volume for them, or pass --discard-files if they do not matter", fsm.ErrVolumeConflict)
@@ -31,26 +35,80 @@ type lostFiles struct {
 	isKept  bool
 }
 
-// listLostFiles lists the files of a one-off container that has exited.
-func (r *Runner) listLostFiles(ctx context.Context, revision fsm.Revision, id string) lostFiles {
+// oneOffMounts returns the mounts to check in a one-off container.
+func (r *Runner) oneOffMounts(revision fsm.Revision) []appspec.UnsavedMount {
+	if r.cfg.FileFinder == nil || r.views.View().IsPreview(revision.Spec.Project) {
+		return nil
+	}
+
 	// Under Compose, a one-off container has its own anonymous volumes, which the service never sees.
-	mounts := slices.DeleteFunc(revision.Marks.UnsavedMounts.List(), appspec.UnsavedMount.IsAnonymous)
-	listing := written.Listing{Mounts: mounts}
-	if r.cfg.FileFinder == nil || len(listing.Mounts) == 0 || r.views.View().IsPreview(revision.Spec.Project) {
+	return slices.DeleteFunc(revision.Marks.UnsavedMounts.List(), appspec.UnsavedMount.IsAnonymous)
+}
+
+// makeRoomForOneOff refuses a command if the node cannot keep another container for it. A command that discards files
+// removes the older half instead, so that it does not take what another user is about to copy.
+func (r *Runner) makeRoomForOneOff(ctx context.Context, revision fsm.Revision, command OneOffCommand) error {
+	if len(r.oneOffMounts(revision)) == 0 {
+		return nil
+	}
+
+	kept, err := r.KeptContainers(ctx, revision.Spec.Name)
+	if err != nil {
+		return err
+	}
+
+	kept = slices.DeleteFunc(kept, func(c KeptContainer) bool { return !isOneOff(c.Container) })
+	if len(kept) < maxKeptOneOffs {
+		return nil
+	}
+
+	older := kept[maxKeptOneOffs/2:]
+	if !command.DiscardsFiles {
+		return fmt.Errorf("%w: the command was not started, because %s already keeps %d containers with files that "+
+			"'orchctl run' has written: pass --discard-files to remove the oldest %d and keep none for this command, "+
+			"as suits a test suite; 'orchctl events %s' names them for 'orchctl cp --previous'",
+			fsm.ErrLimit, r.cfg.Node, len(kept), len(older), revision.Spec.Name)
+	}
+
+	for _, c := range older {
+		r.logRemoval(keptKeyOf(c.Container), c.Container, "kept container removed", "a user has discarded its files")
+		if err := r.kill(ctx, c.Container); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// listKeptOneOff fills a listing with what the command of a kept one-off container has reported.
+func (r *Runner) listKeptOneOff(ctx context.Context, v *fsm.State, c Container, listing *written.Listing) error {
+	sv, _ := v.Service(c.Labels[LabelService])
+	listing.Mounts = r.oneOffMounts(revisionOfContainer(sv, c))
+
+	lost := r.listLostFiles(ctx, c, *listing)
+	listing.Paths = lost.paths
+	if errors.Is(lost.err, engine.ErrNotFound) {
+		return nil
+	}
+	return lost.err
+}
+
+// listLostFiles lists the files of a one-off container that has exited.
+func (r *Runner) listLostFiles(ctx context.Context, c Container, listing written.Listing) lostFiles {
+	if len(listing.Mounts) == 0 {
 		return lostFiles{}
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, writtenListTimeout)
 	defer cancel()
 
-	found, err := r.cfg.FileFinder.LocateFiles(ctx, id)
+	found, err := r.cfg.FileFinder.LocateFiles(ctx, c.ID)
 	if err != nil {
 		return lostFiles{err: err}
 	}
 
 	var lost lostFiles
 	listing.Starts = written.OneOffStarts(found.Created)
-	err = r.listMounts(ctx, Container{ID: id}, found, &listing)
+	err = r.listMounts(ctx, c, found, &listing)
 	lost.hasMore = errors.Is(err, written.ErrEnough)
 	if !lost.hasMore {
 		lost.err = err
@@ -73,7 +131,7 @@ func (r *Runner) keepOneOff(ctx context.Context, c Container, lost lostFiles) bo
 	case len(lost.paths) > 0:
 		o = keepOptions{reason: "'orchctl run' has written to " + lost.paths[0].Target}
 	case lost.err != nil:
-		o = keepOptions{reason: "the files of 'orchctl run' could not be listed", unlessOneIsKept: true}
+		o = keepOptions{reason: "the files of 'orchctl run' could not be listed"}
 	default:
 		return false
 	}
@@ -89,7 +147,7 @@ func (r *Runner) keepOneOff(ctx context.Context, c Container, lost lostFiles) bo
 }
 
 // describe returns the warning for the user, or "". It quotes the names, which the container has chosen.
-func (l lostFiles) describe(service string) string {
+func (l lostFiles) describe(k rowKey) string {
 	fate := "were removed with the container"
 	if l.isKept {
 		fate = "are only in the container"
@@ -106,7 +164,7 @@ func (l lostFiles) describe(service string) string {
 		} else {
 			lines = append(lines, fmt.Sprintf("  %q and all else that was written to %q", p.Newest, p.Path))
 		}
-		commands = append(commands, "  "+copyCommand(service, p))
+		commands = append(commands, "  "+copyCommand(k, p))
 	}
 
 	if l.hasMore && len(l.paths) > 0 {
@@ -115,11 +173,11 @@ func (l lostFiles) describe(service string) string {
 	if l.err != nil {
 		lines = append(lines, fmt.Sprintf("warning: any files that no volume holds %s, and could not be listed: %v",
 			fate, l.err))
-		commands = append(commands, fmt.Sprintf("  orchctl cp --previous %s/0:PATH .", service))
+		commands = append(commands, fmt.Sprintf("  orchctl cp --previous %s:PATH .", k))
 	}
 
 	if l.isKept {
-		lines = append(lines, "The container is kept for 7 days, or until another run of "+service+" writes such files.",
+		lines = append(lines, "The container is kept for 7 days. If you do not need such files, pass --discard-files.",
 			"To copy them, run this in the directory of the Compose file:")
 		lines = append(lines, slices.Compact(commands)...)
 	}
@@ -131,10 +189,11 @@ func (l lostFiles) describe(service string) string {
 
 // copyCommand returns the command that copies a path from a kept one-off container. A single file goes where Compose
 // would have written it. A directory also has the image's files, which must not overwrite the user's newer ones.
-func copyCommand(service string, p api.WrittenPath) string {
-	from, to := p.Path+"/.", service+"-0-files"+p.Path
+func copyCommand(k rowKey, p api.WrittenPath) string {
+	apart := fmt.Sprintf("%s-%d-files", k.service, k.number)
+	from, to := p.Path+"/.", apart+p.Path
 	if p.Files == 1 {
-		from, to = p.Newest, service+"-0-files"+p.Newest
+		from, to = p.Newest, apart+p.Newest
 
 		local := path.Join(p.Source, strings.TrimPrefix(p.Newest, p.Target))
 		if filepath.IsLocal(local) && fsm.CommandArgument(local, "") != "" {
@@ -142,9 +201,9 @@ func copyCommand(service string, p api.WrittenPath) string {
 		}
 	}
 
-	from = fsm.CommandArgument(service+"/0:"+from, "")
+	from = fsm.CommandArgument(k.String()+":"+from, "")
 	if from == "" { // it cannot be pasted into a shell
-		return fmt.Sprintf("orchctl cp --previous %s/0:PATH .", service)
+		return fmt.Sprintf("orchctl cp --previous %s:PATH .", k)
 	}
 
 	command := fmt.Sprintf("orchctl cp --previous %s ./%s", from, to)

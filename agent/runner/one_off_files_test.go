@@ -1,6 +1,7 @@
 package runner_test
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -45,6 +46,14 @@ func (h *writingNode) runWriting(dir string, command runner.OneOffCommand) (id, 
 	return id, warning, err
 }
 
+func (h *writingNode) keptContainers() []runner.KeptContainer {
+	kept, err := h.runner.KeptContainers(h.t.Context(), "acts")
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	return kept
+}
+
 func TestOneOffIsKeptWithTheFilesThatNoVolumeHolds(t *testing.T) {
 	for dir, want := range map[string]struct{ discards, isKept, fails bool }{
 		"uploads":   {discards: true},
@@ -65,7 +74,8 @@ func TestOneOffIsKeptWithTheFilesThatNoVolumeHolds(t *testing.T) {
 			}
 
 			h.wantKept(id)
-			command := fmt.Sprintf("mkdir -p %s && orchctl cp --previous acts/0:/app/%[1]s/file ./%[1]s/file\n", dir)
+			command := fmt.Sprintf("mkdir -p %s && orchctl cp --previous acts/%d:/app/%[1]s/file ./%[1]s/file\n",
+				dir, h.keptContainers()[0].Number)
 			if !strings.Contains(warning, command) {
 				h.t.Errorf("warning = %q, want %q", warning, command)
 			}
@@ -73,36 +83,78 @@ func TestOneOffIsKeptWithTheFilesThatNoVolumeHolds(t *testing.T) {
 	}
 }
 
-func TestKeptOneOffPushesOutOnlyAnEarlierOneAndExpires(t *testing.T) {
+func TestKeptOneOffPushesOutNoContainerAndExpires(t *testing.T) {
 	withWritingNode(t, sourceMarks, func(h *writingNode) {
 		h.becomeHealthy()
 		h.writeAfter(time.Hour, "uploads")
 		replica := h.replace()
 
-		h.runWriting("first", runner.OneOffCommand{})
+		first, _, _ := h.runWriting("first", runner.OneOffCommand{})
 		second, _, _ := h.runWriting("second", runner.OneOffCommand{})
 		h.runWriting("tmp", runner.OneOffCommand{})
+		h.runWriting("discarded", runner.OneOffCommand{DiscardsFiles: true})
 		h.engine.locked(func() { h.cannotCheck = true })
-		if _, warning, _ := h.runWriting("unknown", runner.OneOffCommand{}); strings.Contains(warning, "--previous") {
-			h.t.Errorf("warning = %q, want no command for a container that is removed", warning)
-		}
+		unknown, _, _ := h.runWriting("unknown", runner.OneOffCommand{})
 
 		h.stop()
 		h.start()
 		h.advance(time.Hour)
-		h.wantKept(replica, second)
+		h.wantKept(replica, first, second, unknown)
 
-		kept, err := h.runner.KeptContainers(h.t.Context(), "acts")
-		if err != nil || len(kept) != 2 || kept[0].Number != 0 {
-			h.t.Fatalf("kept containers = %+v, %v; want the one-off container first, with number 0", kept, err)
-		}
 		dirs, _ := filepath.Glob(filepath.Join(h.filesDir, "acts-0-*"))
-		if len(dirs) != 1 || h.runner.FileAccess(kept[0].Container).Locate(dirs[0]) != dirs[0] {
-			h.t.Errorf("directories = %q, want only that of %s, and readable", dirs, kept[0].Name)
+		located := map[string]bool{}
+		for _, c := range h.keptContainers()[:3] {
+			located[h.runner.FileAccess(c.Container).Locate(dirs[0])] = true
+		}
+		if len(dirs) != 3 || len(located) != 3 || located[""] {
+			h.t.Errorf("directories = %q, located %v; want one for each one-off container", dirs, located)
 		}
 
 		h.advance(runner.KeptFor)
 		h.wantKept()
+	})
+}
+
+func TestOneOffIsRefusedAtTheLimitUntilFilesAreDiscarded(t *testing.T) {
+	withWritingNode(t, sourceMarks, func(h *writingNode) {
+		var ids []string
+		for range runner.MaxKeptOneOffs {
+			id, _, _ := h.runWriting("generated", runner.OneOffCommand{})
+			ids = append(ids, id)
+		}
+
+		id, _, err := h.runWriting("generated", runner.OneOffCommand{})
+		if id != "" || !errors.Is(err, fsm.ErrLimit) {
+			h.t.Errorf("container = %q, err = %v; want a refusal before the command starts", id, err)
+		}
+		h.wantKept(ids...)
+
+		if _, _, err := h.runWriting("generated", runner.OneOffCommand{DiscardsFiles: true}); err != nil {
+			h.t.Fatal(err)
+		}
+		id, _, _ = h.runWriting("generated", runner.OneOffCommand{})
+		h.wantKept(append(ids[runner.MaxKeptOneOffs/2:], id)...)
+	})
+}
+
+func TestFilesOfAKeptOneOffAreListedOnlyForARemoval(t *testing.T) {
+	withWritingNode(t, sourceMarks, func(h *writingNode) {
+		h.runWriting("generated", runner.OneOffCommand{})
+		if paths := h.listInCluster(api.WrittenFilesQuery{}); len(paths) > 0 {
+			h.t.Errorf("paths = %+v, want none for an update", paths)
+		}
+
+		// The mount is still checked if the service no longer has it.
+		spec := appspec.Spec{Name: "acts", Image: "acts:2"}
+		h.apply(fsm.PutService{Spec: spec.WithDefaults(), Marks: appspec.SpecMarks{Compose: true, SafeDefaults: true}})
+
+		files, err := h.runner.WrittenFiles(h.t.Context(), api.WrittenFilesQuery{Service: "acts", WithKept: true})
+		if err != nil || len(files.Paths) != 1 {
+			h.t.Fatalf("files = %+v, %v; want one path", files, err)
+		}
+		if p := files.Paths[0]; !p.Kept || !p.OneOff || p.Number != h.keptContainers()[0].Number {
+			h.t.Errorf("path = %+v, want that of the one-off container, with the number that cp takes", p)
+		}
 	})
 }
 
@@ -155,7 +207,7 @@ func TestCopyCommandOfAOneOffOverwritesNoSourceCodeAndIsSafeToPaste(t *testing.T
 		"orchctl cp --previous web/0:PATH .":           {Source: ".", Newest: "/app/$(id)/a", Files: 1},
 	} {
 		p.Target = "/app"
-		if got := runner.CopyCommand("web", p); !strings.HasSuffix(got, want) || strings.Contains(got, "$") {
+		if got := runner.CopyCommand("web", 0, p); !strings.HasSuffix(got, want) || strings.Contains(got, "$") {
 			t.Errorf("command = %q, want %q", got, want)
 		}
 	}

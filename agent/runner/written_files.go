@@ -139,7 +139,9 @@ func (r *Runner) WrittenFiles(ctx context.Context, q api.WrittenFilesQuery) (all
 		if c.IsKept() {
 			listings[i].Covered = volumeTargets(v, q.Service)
 		}
-		if len(listings[i].Mounts) > 0 {
+		if c.IsKept() && isOneOff(c) {
+			lists.Go(func() error { errs[i] = r.listKeptOneOff(ctx, v, c, &listings[i]); return nil })
+		} else if len(listings[i].Mounts) > 0 {
 			lists.Go(func() error { errs[i] = r.listWritten(ctx, v, c, &listings[i]); return nil })
 		}
 	}
@@ -147,14 +149,15 @@ func (r *Runner) WrittenFiles(ctx context.Context, q api.WrittenFilesQuery) (all
 
 	for i, c := range containers {
 		for _, p := range listings[i].Paths {
-			p.Number, p.Kept = rowKeyOf(c).number, c.IsKept()
+			p.Number, p.Kept = keptKeyOf(c).number, c.IsKept()
+			p.OneOff = isOneOff(c)
 			isInVolumeNow := p.Kept && p.Covered
 			if !isInVolumeNow {
 				all.Paths = append(all.Paths, p)
 			}
 		}
 		if errs[i] != nil {
-			all.Unchecked = append(all.Unchecked, fmt.Sprintf("%s on %s: %v", rowKeyOf(c), r.cfg.Node, errs[i]))
+			all.Unchecked = append(all.Unchecked, fmt.Sprintf("%s on %s: %v", keptKeyOf(c), r.cfg.Node, errs[i]))
 		}
 	}
 	return all, nil

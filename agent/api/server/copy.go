@@ -99,8 +99,7 @@ func (s *Server) beginCopy(r *http.Request, direction string) (api.FilesRequest,
 	if err := s.checkCopy(r, req); err != nil {
 		return req, err
 	}
-	isOneOff := req.Previous && req.Number == 0
-	if (req.Number < 1 && !isOneOff) || req.Node == "" {
+	if req.Number < 1 || req.Node == "" {
 		return req, api.BadRequestf("number and node are missing: take them from the list of containers")
 	}
 	if req.Path == "" || len(req.Path) > maxCopyPath || strings.ContainsRune(req.Path, 0) {

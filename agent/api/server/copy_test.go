@@ -53,18 +53,3 @@ func TestCopyHasTheRulesAndTheAuditLogOfExec(t *testing.T) {
 		}
 	}
 }
-
-func TestNumberZeroNamesOnlyAKeptContainer(t *testing.T) {
-	s, spy := auditedServer(startTwoProjects(t))
-	s.backend.Copier = idleCopier{}
-
-	for query, want := range map[string]string{
-		"number=0&previous=1": ": ok", "number=0": "failed bad_request",
-	} {
-		r := httptest.NewRequest("GET", "/v1/services/prod-db/files?node=n1&path=/a&"+query, nil)
-		s.routes().ServeHTTP(httptest.NewRecorder(), r)
-		if got := spy.take(); !strings.HasSuffix(got, want) {
-			t.Errorf("%s: recorded %q, want %q", query, got, want)
-		}
-	}
-}

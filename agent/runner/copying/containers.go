@@ -107,8 +107,9 @@ func (s *Service) containersOn(ctx context.Context, req api.FilesRequest) (list 
 
 	found, err := s.localContainers(ctx, req)
 	for _, c := range found {
-		list.Containers = append(list.Containers,
-			api.CopyContainer{Number: c.Number, Node: s.Self, Kept: c.KeptSince()})
+		list.Containers = append(list.Containers, api.CopyContainer{
+			Number: c.Number, Node: s.Self, Kept: c.KeptSince(), OneOff: c.Labels[runner.LabelTask] != "",
+		})
 	}
 	return list, err
 }

@@ -84,11 +84,14 @@ func (l WrittenFilesLister) listOn(
 // nodesToCheck returns the nodes that have containers of a service, or none if there is nothing to check.
 func nodesToCheck(v *fsm.State, q api.WrittenFilesQuery) (nodes []string) {
 	sv, _ := v.Service(q.Service)
-	if sv.Removing || sv.Spec.RunOnce || v.IsPreview(sv.Spec.Project) {
+	if sv.Removing || v.IsPreview(sv.Spec.Project) {
 		return nil
 	}
 	if q.WithKept {
 		return nodesThatMayKeep(v, sv)
+	}
+	if sv.Spec.RunOnce { // only its one-off containers are checked
+		return nil
 	}
 
 	mayHaveMounts := func(marks appspec.SpecMarks) bool {

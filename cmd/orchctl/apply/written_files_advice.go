@@ -65,9 +65,12 @@ func (w WrittenFiles) explain() string {
 		found = append(found, p.describe())
 
 		apart := ""
-		if w.overlapsEarlierContainer(p.containerLabel()) {
+		if !p.OneOff && w.overlapsEarlierContainer(p.containerLabel()) {
 			apart = p.separateDirectory()
 			toMerge = appendNew(toMerge, shellWord(p.fromCurrentDirectory(apart)))
+		}
+		if p.OneOff { // the user may have copied and edited its files, and its directories have the image's too
+			apart = p.separateDirectory()
 		}
 		if database, isLog := p.databaseOfLog(); isLog {
 			commands = appendNew(commands, database.copyCommand(apart))
@@ -127,10 +130,10 @@ func (w WrittenFiles) overlapsEarlierContainer(container string) bool {
 	})
 }
 
-// overlaps counts a database and its log as one path.
+// overlaps counts a database and its log as one path. The files of a one-off container are always copied apart.
 func (p writtenPath) overlaps(other writtenPath) bool {
 	a, b := strings.TrimSuffix(p.localPath(), walSuffix), strings.TrimSuffix(other.localPath(), walSuffix)
-	return isWithin(a, b) || isWithin(b, a)
+	return !other.OneOff && (isWithin(a, b) || isWithin(b, a))
 }
 
 func appendNew(lines []string, line string) []string {
@@ -168,6 +171,9 @@ func (p writtenPath) container() string { return fmt.Sprintf("%s/%d", p.service,
 
 // containerLabel tells a kept container from the current one of its replica.
 func (p writtenPath) containerLabel() string {
+	if p.OneOff {
+		return p.container() + " (run)"
+	}
 	if p.Kept {
 		return p.container() + " (previous)"
 	}
@@ -176,7 +182,7 @@ func (p writtenPath) containerLabel() string {
 
 // separateDirectory returns where the copies of a container overwrite no others.
 func (p writtenPath) separateDirectory() string {
-	if p.Kept {
+	if p.Kept && !p.OneOff {
 		return fmt.Sprintf("./%s-%d-previous-files", p.service, p.Number)
 	}
 	return fmt.Sprintf("./%s-%d-files", p.service, p.Number)

@@ -198,6 +198,16 @@ func TestFilesOfAKeptContainerStopOnlyARemoval(t *testing.T) {
 		"orchctl cp --previous web/1:/srv/media/. ./web-1-previous-files/srv/media ")
 }
 
+func TestAdviceCopiesTheFilesOfARunOverNoSourceCode(t *testing.T) {
+	s := startWritingSite(t)
+	s.kept = []api.WrittenPath{{
+		Number: 123456789, Kept: true, OneOff: true, Path: "/srv/shop", Newest: "/srv/shop/a.py", Files: 2,
+		Source: "./site", Target: "/srv",
+	}}
+	clitest.WantError(t, s.wantRefusal("delete", "web"), "web/123456789 (run): 2 files in /srv/shop",
+		"orchctl cp --previous web/123456789:/srv/shop/. ./web-123456789-files/srv/shop Once")
+}
+
 func TestAdviceKeepsTheFilesOfReplicasApart(t *testing.T) {
 	s := startWritingSite(t)
 	s.write("container/srv/db-wal")

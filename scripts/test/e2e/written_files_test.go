@@ -72,7 +72,7 @@ func TestUploadsInMountedSourceCodeAreNotDropped(t *testing.T) {
 
 	// A one-off container is kept too, beside the replica's.
 	const generate = "mkdir /app/migrations; echo new >/app/migrations/0002.py; echo new >/srv/html/page"
-	c.expectOutput("orchctl cp --previous web/0:/app/migrations/0002.py ", "run", "web", "--", "sh", "-c", generate)
+	c.expectOutput(":/app/migrations/0002.py ./migrations/0002.py", "run", "web", "--", "sh", "-c", generate)
 	for from, want := range map[string]string{
 		"web/0:/app/migrations/0002.py": "new\n", "web/0:/srv/html/page": "new\n", "web:/srv/html/uploads/a": "first\n",
 	} {

@@ -33,8 +33,8 @@ container needs no shell, and need not run.
 
 One argument is SERVICE:PATH or SERVICE/NUMBER:PATH. The other is a local path, or - for a tar
 archive. DIR/. stands for the contents of a directory. Without NUMBER, files are copied from the
-first healthy container, and to all of them. With --previous, SERVICE/0 is the container that
-'orchctl run' has kept.
+first healthy container, and to all of them. With --previous, SERVICE/0 is the last container
+that 'orchctl run' has kept; each also has the number that run has printed.
 
 A file that is copied in gets the owner and mode of the one that it replaces, or else the owner
 of its directory. Outside a volume, it lasts only until the container is replaced.`,
@@ -87,10 +87,13 @@ func (o copyOrder) isOneOff() bool { return o.hasNumber && o.Number == 0 }
 
 // selects reports whether the arguments name a container. Without a number, they name the replicas.
 func (o copyOrder) selects(c api.CopyContainer) bool {
+	if o.isOneOff() {
+		return c.OneOff
+	}
 	if o.hasNumber {
 		return c.Number == o.Number
 	}
-	return c.Number > 0
+	return !c.OneOff
 }
 
 func parseCopy(source, dest string) (order copyOrder, err error) {

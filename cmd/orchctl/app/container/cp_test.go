@@ -40,11 +40,13 @@ func TestParseCopy(t *testing.T) {
 func TestOnlyItsNumberSelectsAOneOffContainer(t *testing.T) {
 	for source, want := range map[string][2]bool{
 		"web:/a": {false, true}, "web/0:/a": {true, false}, "web/1:/a": {false, true},
+		"web/123456789:/a": {true, false},
 	} {
 		order, err := parseCopy(source, "b")
-		got := [2]bool{order.selects(api.CopyContainer{Number: 0}), order.selects(api.CopyContainer{Number: 1})}
+		oneOff := api.CopyContainer{Number: 123456789, OneOff: true}
+		got := [2]bool{order.selects(oneOff), order.selects(api.CopyContainer{Number: 1})}
 		if err != nil || got != want {
-			t.Errorf("%s selects web/0 and web/1: %v, %v; want %v", source, got, err, want)
+			t.Errorf("%s selects the one-off container and web/1: %v, %v; want %v", source, got, err, want)
 		}
 	}
 }

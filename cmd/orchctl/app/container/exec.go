@@ -41,7 +41,8 @@ func (a Commands) Run() *cobra.Command {
 
 The container has the service's image, environment, volumes, files and limits, and the entrypoint
 of a Compose service. It runs on the node of container NUMBER, or else of the first healthy
-container. It receives no requests and is removed when the command exits. Ctrl-C stops the command.
+container. It receives no requests. When the command exits, the container is removed, unless it has
+written to source code or a copy. Ctrl-C stops the command.
 
 A Compose service that is not deployed, such as one with an inactive profile or 0 replicas, is
 read from the files that 'orchctl apply' would read. Its dependencies are not started.
@@ -57,7 +58,7 @@ one. Use it to reverse a migration. 'orchctl history SERVICE' lists the revision
 	o := &execFlags{request: api.ExecRequest{Own: true}}
 	f := cmd.Flags()
 	f.StringVar(&o.entrypoint, "entrypoint", "", "Replace the entrypoint with this `PROGRAM`, or remove it with ''")
-	f.Bool("rm", false, "Accepted for scripts; the container is always removed")
+	f.Bool("rm", false, "Accepted for scripts; the container is removed unless it has files to copy")
 	f.Uint64Var(&o.request.Revision, "revision", 0, "Use the image and environment of revision `N`")
 	apply.AddDiscardFilesFlag(cmd, &o.request.DiscardFiles)
 	return a.withExec(cmd, o)
