@@ -45,7 +45,7 @@ func (r *Runner) RunOneOff(ctx context.Context, row fsm.Container, command OneOf
 		return 0, fmt.Errorf("%w: that revision of %s is no longer kept", fsm.ErrStale, row.Service)
 	}
 
-	if err := r.makeRoomForOneOff(ctx, revision, command); err != nil {
+	if err := r.checkRoomForOneOff(ctx, revision, command); err != nil {
 		return 0, err
 	}
 
@@ -89,6 +89,7 @@ func (r *Runner) RunOneOff(ctx context.Context, row fsm.Container, command OneOf
 	c := Container{Name: spec.Name, Labels: spec.Labels}
 	if !command.DiscardsFiles {
 		spec.AfterExit = func(id string) bool {
+			ctx := context.WithoutCancel(ctx) // an interrupted command may have written files too
 			c.ID = id
 			lost = r.listLostFiles(ctx, c, written.Listing{Mounts: r.oneOffMounts(revision)})
 			lost.isKept = r.keepOneOff(ctx, c, lost)

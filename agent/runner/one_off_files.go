@@ -45,10 +45,9 @@ func (r *Runner) oneOffMounts(revision fsm.Revision) []appspec.UnsavedMount {
 	return slices.DeleteFunc(revision.Marks.UnsavedMounts.List(), appspec.UnsavedMount.IsAnonymous)
 }
 
-// makeRoomForOneOff refuses a command if the node cannot keep another container for it. A command that discards files
-// removes the older half instead, so that it does not take what another user is about to copy.
-func (r *Runner) makeRoomForOneOff(ctx context.Context, revision fsm.Revision, command OneOffCommand) error {
-	if len(r.oneOffMounts(revision)) == 0 {
+// checkRoomForOneOff refuses a command if the node cannot keep another container for it.
+func (r *Runner) checkRoomForOneOff(ctx context.Context, revision fsm.Revision, command OneOffCommand) error {
+	if command.DiscardsFiles || len(r.oneOffMounts(revision)) == 0 {
 		return nil
 	}
 
@@ -62,21 +61,10 @@ func (r *Runner) makeRoomForOneOff(ctx context.Context, revision fsm.Revision, c
 		return nil
 	}
 
-	older := kept[maxKeptOneOffs/2:]
-	if !command.DiscardsFiles {
-		return fmt.Errorf("%w: the command was not started, because %s already keeps %d containers with files that "+
-			"'orchctl run' has written: pass --discard-files to remove the oldest %d and keep none for this command, "+
-			"as suits a test suite; 'orchctl events %s' names them for 'orchctl cp --previous'",
-			fsm.ErrLimit, r.cfg.Node, len(kept), len(older), revision.Spec.Name)
-	}
-
-	for _, c := range older {
-		r.logRemoval(keptKeyOf(c.Container), c.Container, "kept container removed", "a user has discarded its files")
-		if err := r.kill(ctx, c.Container); err != nil {
-			return err
-		}
-	}
-	return nil
+	return fmt.Errorf("%w: the command was not started, because %s already keeps %d containers in which 'orchctl run' "+
+		"may have written files, each for 7 days: pass --discard-files to keep none for this command, as suits a "+
+		"test suite; 'orchctl events %s' names them for 'orchctl cp --previous'",
+		fsm.ErrLimit, r.cfg.Node, len(kept), revision.Spec.Name)
 }
 
 // listKeptOneOff fills a listing with what the command of a kept one-off container has reported.

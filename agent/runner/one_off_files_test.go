@@ -115,7 +115,7 @@ func TestKeptOneOffPushesOutNoContainerAndExpires(t *testing.T) {
 	})
 }
 
-func TestOneOffIsRefusedAtTheLimitUntilFilesAreDiscarded(t *testing.T) {
+func TestOneOffIsRefusedAtTheLimitUnlessItsFilesAreDiscarded(t *testing.T) {
 	withWritingNode(t, sourceMarks, func(h *writingNode) {
 		var ids []string
 		for range runner.MaxKeptOneOffs {
@@ -132,8 +132,7 @@ func TestOneOffIsRefusedAtTheLimitUntilFilesAreDiscarded(t *testing.T) {
 		if _, _, err := h.runWriting("generated", runner.OneOffCommand{DiscardsFiles: true}); err != nil {
 			h.t.Fatal(err)
 		}
-		id, _, _ = h.runWriting("generated", runner.OneOffCommand{})
-		h.wantKept(append(ids[runner.MaxKeptOneOffs/2:], id)...)
+		h.wantKept(ids...)
 	})
 }
 

@@ -53,8 +53,8 @@ type Spec struct {
 	LogMaxSize    string   // per log file, such as "10m"; empty: DefaultLogSize
 	LogMaxFiles   int      // 0: DefaultLogFiles
 	Attach        *Session // the streams for RunOnce
-	// AfterExit, if not nil, is called by RunOnce between the exit of the container and its removal. The
-	// container is not removed if AfterExit has kept it.
+	// AfterExit, if not nil, is called by RunOnce between the exit of the container and its removal, also
+	// if RunOnce has killed it. The container is not removed if AfterExit has kept it.
 	AfterExit func(id string) (isKept bool)
 	// WaitForSlot, if not nil, is called between creating and starting the container. It returns when
 	// the containers being replaced are gone. It may not be called if the container is adopted or rejected.

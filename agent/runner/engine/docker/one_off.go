@@ -34,10 +34,11 @@ func (d *Engine) runOnce(ctx context.Context, s engine.Spec) (code int, err erro
 	// Closing the connection ends the container's input, so it stays open until the container is gone.
 	attachCtx, detach := context.WithCancel(context.WithoutCancel(ctx))
 	var copying sync.WaitGroup
-	isKept := false
+	isStarted := false
 	defer func() {
-		if !isKept {
-			err = errors.Join(err, d.Kill(context.WithoutCancel(ctx), id))
+		ctx := context.WithoutCancel(ctx)
+		if !isStarted || !d.offerToKeep(ctx, s, id, err != nil) {
+			err = errors.Join(err, d.Kill(ctx, id))
 		}
 		detach()
 		copying.Wait()
@@ -53,7 +54,9 @@ func (d *Engine) runOnce(ctx context.Context, s engine.Spec) (code int, err erro
 	defer cancel()
 
 	exited, failed := cli.ContainerWait(ctx, id, container.WaitConditionNextExit)
-	if err := d.start(ctx, id); err != nil {
+	err = d.start(ctx, id)
+	isStarted = err == nil || ctx.Err() != nil // an interrupted request may have started it
+	if err != nil {
 		r.Close()
 		cancel()
 
@@ -87,13 +90,24 @@ func (d *Engine) runOnce(ctx context.Context, s engine.Spec) (code int, err erro
 
 	select {
 	case result := <-exited:
-		if s.AfterExit != nil && err == nil {
-			isKept = s.AfterExit(id)
-		}
 		return int(result.StatusCode), err
 	case waitErr := <-failed:
 		return 0, fmt.Errorf("wait for %s to exit: %w", s.Name, classify(cmp.Or(err, waitErr)))
 	}
+}
+
+// offerToKeep passes a container to s.AfterExit, and reports whether that has kept it.
+func (d *Engine) offerToKeep(ctx context.Context, s engine.Spec, id string, mayRun bool) bool {
+	if s.AfterExit == nil {
+		return false
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	defer cancel()
+	if mayRun && d.killAndWait(ctx, id) != nil {
+		return false
+	}
+	return s.AfterExit(id)
 }
 
 func (d *Engine) createOnce(ctx context.Context, s engine.Spec) (id string, err error) {

@@ -2,11 +2,14 @@ package docker
 
 import (
 	"context"
+	"fmt"
+	"io"
 	"strings"
 	"testing"
 	"time"
 
 	"orch/agent/runner/engine"
+	"orch/scripts/testkit/testutil"
 )
 
 // A one-off container gets its input, returns its exit code or is killed on cancellation, and is
@@ -36,5 +39,38 @@ func TestDockerRunOnce(t *testing.T) {
 	defer cancel()
 	if _, _, _, err := once(ctx, b.ProgramPath, "hang"); err == nil {
 		t.Error("canceled RunOnce succeeded, want an error")
+	}
+}
+
+func TestInterruptedOneOffCanBeKept(t *testing.T) {
+	b, d := dockerFixture(t), newTestDocker(t)
+	s := b.Spec(t)
+	s.Unpublished, s.Entrypoint, s.Command = true, []string{b.ProgramPath}, []string{"hang"}
+	s.Attach = &engine.Session{Out: io.Discard, Err: io.Discard}
+	s.AfterExit = func(string) bool { return true }
+
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	ended := make(chan error, 1)
+	go func() {
+		_, err := d.RunOnce(ctx, s)
+		ended <- err
+	}()
+
+	state := func() string {
+		list, err := b.List(t.Context(), s.Labels)
+		if err != nil || len(list) != 1 {
+			return fmt.Sprintf("%d containers, error %v", len(list), err)
+		}
+		return list[0].State
+	}
+	testutil.WaitFor(t, "the command to run", func() bool { return state() == engine.StateRunning })
+	interrupt()
+
+	if err := <-ended; err == nil {
+		t.Error("interrupted RunOnce succeeded, want an error")
+	}
+	if got := state(); got != engine.StateExited {
+		t.Errorf("state = %s, want an exited container", got)
 	}
 }
