@@ -56,7 +56,7 @@ type Replicas struct {
 }
 
 // Stats are the current figures of the cluster. Traffic covers the window that ends at At, and the
-// rest are the latest measurements.
+// rest are the latest measurements. The window is shorter than requested if no node has counted for that long.
 type Stats struct {
 	At       time.Time `json:"at"`
 	WindowMS int64     `json:"window_ms"`
@@ -97,7 +97,7 @@ type ContainerStats struct {
 	RecentRequests uint64 `json:"recent_requests,omitempty"`
 }
 
-// MissingNode is a node whose figures are not included.
+// MissingNode is a node whose figures are absent or incomplete.
 type MissingNode struct {
 	Node   string `json:"node"`
 	Reason string `json:"reason"`

@@ -82,14 +82,40 @@ func (s *Server) currentStats(_ http.ResponseWriter, r *http.Request) (any, erro
 		out = withOwnTotals(out, reports)
 	}
 	out.At = time.Unix(end, 0).UTC()
-	out.WindowMS = window.Milliseconds()
-	out.Missing = missing
+	covered, incomplete := coveredWindow(window, reports)
+	out.WindowMS = covered.Milliseconds()
+	out.Missing = append(missing, incomplete...)
 
 	filter := filterOf(r, v)
 	hides := func(name string) bool { return filter.hidden[name] || (service != "" && name != service) }
 	out.Services = slices.DeleteFunc(out.Services, func(s api.ServiceStats) bool { return hides(s.Name) })
 	out.Containers = slices.DeleteFunc(out.Containers, func(c api.ContainerStats) bool { return hides(c.Service) })
 	return out, nil
+}
+
+// maxWindowGap is how much of a window a node may lack without being listed as incomplete. A busy node takes its
+// samples late.
+const maxWindowGap = 5 * time.Second
+
+// coveredWindow shortens a window to the longest time that a node has counted, and lists the nodes that have counted
+// less. A node's current figures begin when its orchd starts or reloads.
+func coveredWindow(window time.Duration, reports []stats.Report) (covered time.Duration, incomplete []api.MissingNode) {
+	counted := func(r stats.Report) time.Duration { return time.Duration(countedSeconds(r.Points)) * time.Second }
+	for _, r := range reports {
+		covered = max(covered, min(window, counted(r)))
+	}
+	if covered == 0 {
+		return window, nil // the figures are absent, not zero
+	}
+
+	for _, r := range reports {
+		if covered-counted(r) > maxWindowGap {
+			reason := "it has figures for only " + appspec.FormatDuration(counted(r)) + " of this window"
+			incomplete = append(incomplete, api.MissingNode{Node: r.Node, Reason: reason})
+		}
+	}
+
+	return covered, incomplete
 }
 
 func (s *Server) statsHistory(_ http.ResponseWriter, r *http.Request) (any, error) {

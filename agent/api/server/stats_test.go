@@ -97,6 +97,29 @@ func TestStatsAreMergedAcrossNodes(t *testing.T) {
 	})
 }
 
+func TestStatsStateOnlyTheWindowThatWasCounted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startStatsCluster(t)
+		want := func(window time.Duration, missing ...api.MissingNode) {
+			t.Helper()
+			s, err := c.client("n1").Stats(t.Context(), api.StatsQuery{Window: time.Minute})
+			if err != nil || s.WindowMS != window.Milliseconds() || !slices.Equal(s.Missing, missing) {
+				t.Errorf("window = %d ms without %v, %v; want %v without %v", s.WindowMS, s.Missing, err, window, missing)
+			}
+		}
+		want(10 * time.Second)
+
+		time.Sleep(time.Minute)
+		want(time.Minute)
+
+		c.nodes["n2"] = startStatsCluster(t).nodes["n2"] // a new process, as after a reload
+		want(time.Minute, api.MissingNode{Node: "n2", Reason: "it has figures for only 10s of this window"})
+
+		time.Sleep(50*time.Second - maxWindowGap)
+		want(time.Minute)
+	})
+}
+
 func TestTCPServiceHasNoPercentiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := startStatsCluster(t)

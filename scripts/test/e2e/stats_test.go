@@ -62,7 +62,7 @@ func TestStatsAndAlerts(t *testing.T) {
 	waitForAlert("ServiceDown broken")
 	waitForAlert("NodeDead " + c.Nodes[2].ID)
 	waitForStats(t, ctx, via, "the dead node to be named", func(s api.Stats) bool {
-		return slices.Equal(s.Missing, []api.MissingNode{{Node: c.Nodes[2].ID, Reason: "it is dead"}}) && s.Nodes[2].Traffic == nil
+		return slices.Contains(s.Missing, api.MissingNode{Node: c.Nodes[2].ID, Reason: "it is dead"}) && s.Nodes[2].Traffic == nil
 	})
 	c.Nodes[1].Kill()
 	waitForAlert("NoLeader")

@@ -175,9 +175,10 @@ func (a invocation) printStats(s api.Stats, q api.StatsQuery) error {
 			}
 		}
 
-		cli.Fprintf(w, "\nrequests of the %s before %s\n", appspec.FormatDuration(q.Window), s.At.Local().Format(time.TimeOnly))
+		window := appspec.FormatDuration(time.Duration(s.WindowMS) * time.Millisecond)
+		cli.Fprintf(w, "\nrequests of the %s before %s\n", window, s.At.Local().Format(time.TimeOnly))
 		for _, m := range s.Missing {
-			cli.Fprintf(w, "%s is not included: %s\n", m.Node, m.Reason)
+			cli.Fprintf(w, "the share of %s is missing or incomplete: %s\n", m.Node, m.Reason)
 		}
 	})
 }

@@ -17,14 +17,15 @@ func TestStatsTables(t *testing.T) {
 		Replicas: &api.Replicas{Healthy: 1, Desired: 2},
 	}
 	s := api.Stats{
+		WindowMS:   7000,
 		Services:   []api.ServiceStats{{Name: "web", Figures: f}},
 		Nodes:      []api.NodeStats{{ID: "n1", Figures: f, Capacity: &api.Usage{CPU: 2, MemoryBytes: 1 << 30, DiskBytes: 1 << 40}}, {ID: "n2"}},
 		Containers: []api.ContainerStats{{Service: "web", Number: 1, Node: "n2", RequestRate: 2}},
 		Missing:    []api.MissingNode{{Node: "n2", Reason: "it is dead"}},
 	}
 	for service, lines := range map[string][]string{
-		"":    {"0.25/2 3.0MiB/1.0GiB 1.0GiB/1.0TiB", "n2 - - - - - - - - -", "n2 is not included: it is dead"},
-		"web": {"web 1/2 90 1.5 3 0.8ms 12.0s >137.4s 0.25 3.0MiB", "web/1 n2 2.0 - -"},
+		"":    {"0.25/2 3.0MiB/1.0GiB 1.0GiB/1.0TiB", "n2 - - - - - - - - -", "n2 is missing or incomplete: it is dead"},
+		"web": {"web 1/2 90 1.5 3 0.8ms 12.0s >137.4s 0.25 3.0MiB", "web/1 n2 2.0 - -", "of the 7s before"},
 	} {
 		var out strings.Builder
 		err := invocation{selection.Invocation{Session: &cli.Session{Stdout: &out}}}.printStats(s,
