@@ -56,8 +56,7 @@ func applyWrite(w *observed.Write) {
 	switch {
 	case errors.As(err, &exitErr):
 		w.Fault = fmt.Sprintf("%v: %s", err, bytes.TrimSpace(exitErr.Stderr)) // a killed process prints nothing
-		// The write had no effect if it conflicted with another one, or if orchd was unreachable.
-		w.Refused = strings.Contains(w.Fault, "the change is based on revision") || strings.Contains(w.Fault, "no orchd is running here")
+		w.Refused = hadNoEffect(w.Fault)
 	case err != nil:
 		w.Fault = err.Error()
 	default:
@@ -67,4 +66,14 @@ func applyWrite(w *observed.Write) {
 		}
 		w.Revision = plans[0].Revision
 	}
+}
+
+// hadNoEffect reports whether a write has conflicted with another one, or found orchd unreachable. orchctl repeats a
+// request whose outcome is unknown, so a conflict may also follow an attempt that has succeeded.
+func hadNoEffect(fault string) bool {
+	if strings.Contains(fault, "outcome unknown") {
+		return false
+	}
+	return strings.Contains(fault, "the change is based on revision") ||
+		strings.Contains(fault, "no orchd is running here")
 }
