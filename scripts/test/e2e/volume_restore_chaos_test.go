@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"crypto/rand"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -75,6 +76,14 @@ func TestOldOwnerBootsWithoutQuorum(t *testing.T) {
 	}
 	c.must(old.Start(c.ctx))
 	c.via = old
+	// Until then, it refuses connections, and its API waits for a leader.
+	c.await("the old owner serves from its saved state", func() error {
+		conn, err := net.Dial("tcp", publicAddr(old))
+		if err == nil {
+			conn.Close()
+		}
+		return err
+	})
 	for range 2 { // each request is held until the proxy gives up
 		if notes, err := requestNotes(c.ctx, c.HTTP, publicAddr(old), "store", ""); err == nil {
 			t.Fatalf("the old owner serves %q", notes)
