@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 	"time"
 
@@ -22,6 +23,8 @@ type Session struct {
 	Output         string        // table or json
 	Wide           bool          // -o wide: a table with all its columns
 	Timeout        time.Duration // for each request
+	// OnePipe is IsOnePipe of the process's streams. It stays set in a copy that wraps or discards one of them.
+	OnePipe bool
 	// Connect returns a client for the node that the flags and the environment select.
 	Connect func(context.Context) (*api.Client, error)
 	// Reconnect replaces a client whose node has stopped responding, or returns it if there is no other.
@@ -31,6 +34,22 @@ type Session struct {
 
 	project projectFlag
 }
+
+// IsOnePipe reports whether both streams go to the same place, and that is not a terminal.
+func IsOnePipe(stdout, stderr io.Writer) bool {
+	out, isFile := stdout.(*os.File)
+	errOut, bothFiles := stderr.(*os.File)
+	if !isFile || !bothFiles {
+		return stdout == stderr
+	}
+
+	first, err := out.Stat()
+	second, secondErr := errOut.Stat()
+	return err == nil && secondErr == nil && os.SameFile(first, second) && !IsTerminal(out)
+}
+
+// HidesProgress reports whether progress on stderr would end up in the JSON that a script parses, as in '2>&1 | jq'.
+func (s *Session) HidesProgress() bool { return s.Output == "json" && s.OnePipe }
 
 // WithClient calls f with a client and a context that expires after --timeout.
 func (s *Session) WithClient(cmd *cobra.Command, f func(context.Context, *api.Client) error) error {

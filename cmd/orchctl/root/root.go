@@ -45,6 +45,7 @@ func Run(ctx context.Context, version string, args []string, stdout, stderr io.W
 // Command returns the whole tree, for one execution.
 func Command(version string, stdout, stderr io.Writer) *cobra.Command {
 	a := &app{Session: cli.Session{Stdout: stdout, Stderr: stderr}, version: buildVersion(version)}
+	a.OnePipe = cli.IsOnePipe(stdout, stderr)
 	a.connector = connection.Connector{BundleText: connection.TakeBundleVariable(), Stderr: stderr}
 	root := a.rootCommand()
 	root.SetOut(stdout)

@@ -144,11 +144,15 @@ func TestPollShowsProgress(t *testing.T) {
 		if !errors.Is(err, ErrTimedOut) || !strings.HasPrefix(out.String(), want) {
 			t.Errorf("error = %v, output = %q; want a timeout and %q", err, &out, want)
 		}
-		out.Reset()
+
 		a.Output = "json"
-		Poll(t.Context(), a, api.NewClient("./none.sock", nil), time.Minute, fetch, func(time.Duration) (string, error) { return "pulling", nil })
-		if out.Len() > 0 {
-			t.Errorf("output with -o json = %q, want none", &out)
+		pulling := func(time.Duration) (string, error) { return "pulling", nil }
+		for _, a.OnePipe = range []bool{false, true} {
+			out.Reset()
+			Poll(t.Context(), a, api.NewClient("./none.sock", nil), time.Minute, fetch, pulling)
+			if isSilent := out.Len() == 0; isSilent != a.OnePipe {
+				t.Errorf("output with -o json = %q, want none: %t", &out, a.OnePipe)
+			}
 		}
 	})
 }

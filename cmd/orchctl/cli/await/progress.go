@@ -71,7 +71,7 @@ type Progress struct {
 func NewProgress(session *cli.Session) *Progress {
 	p := &Progress{out: session.Stderr, start: time.Now(), quietAt: time.Now(),
 		logged: map[progressLine]bool{}, loggedAt: map[string]time.Time{}}
-	if session.Output == "json" && !cli.IsTerminal(session.Stderr) { // a script may parse both streams together
+	if session.HidesProgress() {
 		p.out = io.Discard
 	}
 	return p

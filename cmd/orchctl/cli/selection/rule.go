@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"slices"
 	"strings"
 
@@ -189,7 +187,7 @@ func (a *Invocation) translateNames(cmd *cobra.Command, c *api.Client, rule Rule
 	defer cancel()
 
 	// A script that captures both streams together would take a notice for a part of the result.
-	quiet := (rule.PassesOutput || a.Output == "json") && isOnePipe(a.Stdout, a.Stderr)
+	quiet := (rule.PassesOutput || a.Output == "json") && a.OnePipe
 	inside := a.Project.Strict
 	var outside []string
 	var err error
@@ -278,16 +276,4 @@ func (p Project) resolve(ctx context.Context, c *api.Client, kind Kind, arg stri
 	}
 	t, err := p.Volume(ctx, c, name)
 	return t, arg[len(name):], err
-}
-
-// isOnePipe reports whether both streams go to the same place, and that is not a terminal.
-func isOnePipe(stdout, stderr io.Writer) bool {
-	out, isFile := stdout.(*os.File)
-	errOut, bothFiles := stderr.(*os.File)
-	if !isFile || !bothFiles {
-		return stdout == stderr
-	}
-	first, err := out.Stat()
-	second, secondErr := errOut.Stat()
-	return err == nil && secondErr == nil && os.SameFile(first, second) && !cli.IsTerminal(out)
 }

@@ -91,7 +91,7 @@ func (a Commands) restoreWithProgress(
 
 	return c.RestoreCluster(ctx, request, func(text string) {
 		done()
-		if a.Output != "json" || cli.IsTerminal(a.Stderr) { // a script may parse both streams together
+		if !a.HidesProgress() {
 			fmt.Fprintln(a.Stderr, cli.OneLine(text))
 		}
 		done = await.StepNamed(a.Session, text)

@@ -2,6 +2,7 @@ package backup_test
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 
@@ -42,5 +43,38 @@ func TestClusterRestoreFailsUnlessEverythingIsBack(t *testing.T) {
 				clitest.WantText(t, out, "Point DNS.")
 			}
 		})
+	}
+}
+
+func TestClusterRestoreKeepsProgressOutOfItsJSON(t *testing.T) {
+	t.Chdir(t.TempDir())
+	t.Setenv("ORCH_ADDR", "run/orchd.sock")
+	clitest.ServeFixedResponses(t, "run/orchd.sock", map[string]string{
+		"/v1/backup/restore": `{"progress":"reading"}` + "\n" + `{"report":{"cluster":"c1"}}` + "\n",
+	})
+	clitest.WriteTestFile(t, "password", "secret")
+
+	open := func(name string) *os.File {
+		f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { f.Close() })
+		return f
+	}
+
+	args := strings.Fields("backup restore /r --password-file password --dry-run -o json")
+	for _, tt := range []struct {
+		stdout, stderr string
+		wantProgress   bool
+	}{{"out", "err", true}, {"both", "both", false}} {
+		if err := clitest.Execute(t.Context(), args, open(tt.stdout), open(tt.stderr)); err != nil {
+			t.Fatal(err)
+		}
+
+		got, err := os.ReadFile(tt.stderr)
+		if err != nil || strings.Contains(string(got), "reading\n") != tt.wantProgress {
+			t.Errorf("%s = %q, %v; want progress: %t", tt.stderr, got, err, tt.wantProgress)
+		}
 	}
 }
