@@ -21,7 +21,8 @@ type ExecRequest struct {
 	Command  []string `json:"command"`          // with Own, empty for the service's
 	User     string   `json:"user,omitempty"`   // USER[:GROUP]; empty for the container's
 	Terminal bool     `json:"terminal,omitempty"`
-	Input    bool     `json:"input,omitempty"` // the client will send standard input
+	Input    bool     `json:"input,omitempty"`    // the client will send standard input
+	Progress bool     `json:"progress,omitempty"` // the client wants Waiting messages; a node of 1.0.0 sends none
 	Size     ExecSize `json:"size,omitzero"`
 	Local    bool     `json:"local,omitempty"` // do not forward to another node
 	// Own runs the command in a new one-off container that is configured like the service's. It
@@ -70,6 +71,16 @@ type ExecStreams struct {
 	In       io.Reader // nil if there is no input
 	Out, Err io.Writer
 	Resized  <-chan ExecSize
+	// OnWait is called with what the command's start waits for, and with "" once that is over or unknown. It may
+	// be nil.
+	OnWait func(text string)
+}
+
+// ReportWait calls OnWait, if there is one.
+func (s ExecStreams) ReportWait(text string) {
+	if s.OnWait != nil {
+		s.OnWait(text)
+	}
 }
 
 // ExecMessage is a control message, sent as WebSocket text. Data is sent as binary messages.
@@ -81,6 +92,9 @@ type ExecMessage struct {
 	OrderAt *ExecRequest `json:"order_at,omitempty"`
 	// OrderWith replaces all three if it has variables, a working directory or no command.
 	OrderWith *ExecRequest `json:"order_with,omitempty"`
+
+	// Waiting is the text for ExecStreams.OnWait.
+	Waiting *string `json:"waiting,omitempty"`
 
 	Size  *ExecSize `json:"size,omitempty"`
 	End   bool      `json:"end,omitempty"`   // end of input
@@ -165,7 +179,9 @@ func (c *Client) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (
 	defer cancel(nil)
 
 	path := o.route() + "?service=" + url.QueryEscape(o.Service) // for the audit log, if the user is refused before the first message
+	streams.ReportWait("the node at " + c.name + " has not responded yet")
 	conn, resp, err := websocket.Dial(ctx, "ws"+strings.TrimPrefix(c.base, "http")+path, &websocket.DialOptions{HTTPClient: c.http})
+	streams.ReportWait("") // a node of 1.0.0 does not say when the command starts
 	if err != nil {
 		if resp != nil && resp.Body != nil {
 			b, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorSize))
@@ -178,6 +194,7 @@ func (c *Client) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (
 	conn.SetReadLimit(MaxExecMessage)
 	out := NewExecWriter(ctx, conn)
 	o.Input = streams.In != nil
+	o.Progress = streams.OnWait != nil
 
 	first := o.firstMessage()
 	if err := out.Send(first); err != nil {
@@ -206,6 +223,13 @@ func (c *Client) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (
 		}
 	}()
 
+	return c.receiveOutput(ctx, conn, first, streams)
+}
+
+// receiveOutput passes a command's messages on to streams, and returns its exit code.
+func (c *Client) receiveOutput(ctx context.Context, conn *websocket.Conn, first ExecMessage,
+	streams ExecStreams) (int, error) {
+	isWaiting := false
 	for {
 		kind, b, err := conn.Read(ctx)
 		if cause := context.Cause(ctx); err != nil && errors.Is(cause, errInputUnreadable) {
@@ -220,6 +244,11 @@ func (c *Client) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (
 		}
 
 		if kind == websocket.MessageBinary && len(b) > 0 {
+			if isWaiting { // the output of a failed start ends the wait too
+				streams.ReportWait("")
+				isWaiting = false
+			}
+
 			to := streams.Out
 			if b[0] == 2 {
 				to = streams.Err
@@ -236,6 +265,9 @@ func (c *Client) Exec(ctx context.Context, o ExecRequest, streams ExecStreams) (
 			return 0, err
 		case w.Error != nil:
 			return 0, w.Error
+		case w.Waiting != nil:
+			streams.ReportWait(*w.Waiting)
+			isWaiting = *w.Waiting != ""
 		case w.Code != nil:
 			conn.Close(websocket.StatusNormalClosure, "")
 			return *w.Code, nil

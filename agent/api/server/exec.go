@@ -91,6 +91,9 @@ func (s *Server) serveExec(w http.ResponseWriter, r *http.Request, target execTa
 	if first.Order.Input {
 		streams.In = in
 	}
+	if first.Order.Progress {
+		streams.OnWait = func(text string) { out.Send(api.ExecMessage{Waiting: &text}) }
+	}
 
 	inputDone := make(chan struct{})
 	go func() { // exits when the connection closes

@@ -58,6 +58,23 @@ func TestExecIsCanceledWhenClientDisconnects(t *testing.T) {
 	}
 }
 
+func TestExecReportsWaitsOnlyIfAsked(t *testing.T) {
+	c := serve(t, &fakeNode{Store: fsm.NewStore(), isLeader: true})
+	req := api.ExecRequest{Service: "acts", Command: []string{"slow"}}
+
+	var out bytes.Buffer
+	streams := api.ExecStreams{Out: &out, Err: &out}
+	if _, err := c.Exec(t.Context(), req, streams); err != nil || out.String() != "reports: false" {
+		t.Errorf("output = %q, %v; want no reports", &out, err)
+	}
+
+	const want = "[pulling][]reports: true"
+	streams.OnWait = func(text string) { fmt.Fprintf(&out, "[%s]", text) }
+	if _, err := c.Exec(t.Context(), req, streams); err != nil || !strings.HasSuffix(out.String(), want) {
+		t.Errorf("output = %q, %v; want it to end with %q", &out, err, want)
+	}
+}
+
 // viewNode serves a state that a test has edited.
 type viewNode struct {
 	*fakeNode

@@ -208,6 +208,11 @@ func (n *fakeNode) Exec(ctx context.Context, o api.ExecRequest, streams api.Exec
 	if o.Service == "nothing" {
 		return 0, fmt.Errorf("%w: %q", fsm.ErrNoSuchService, o.Service)
 	}
+	if o.Command[0] == "slow" {
+		streams.ReportWait("pulling")
+		fmt.Fprint(streams.Out, "reports: ", streams.OnWait != nil)
+		return 0, nil
+	}
 	if o.Command[0] == "wait" {
 		fmt.Fprint(streams.Out, "waits")
 		<-ctx.Done()

@@ -56,6 +56,15 @@ type Session struct {
 	Resized  <-chan Size
 	In       io.Reader // nil for no input
 	Out, Err io.Writer
+	// OnStart is called when the command starts, before any of its output is written. It may be nil.
+	OnStart func()
+}
+
+// ReportStart calls OnStart, if there is one.
+func (s Session) ReportStart() {
+	if s.OnStart != nil {
+		s.OnStart()
+	}
 }
 
 // Environment returns base with the session's variables. Of several values for a name, the last one counts.

@@ -48,6 +48,7 @@ func (e *Service) Exec(ctx context.Context, req api.ExecRequest, streams api.Exe
 	}
 
 	if e.Previews != nil {
+		streams.ReportWait("the preview of " + req.Service + " is starting")
 		end, err := e.Previews.Wake(ctx, req.Service)
 		if err != nil {
 			return 0, err
@@ -106,22 +107,32 @@ func (e *Service) Exec(ctx context.Context, req api.ExecRequest, streams api.Exe
 	session := engine.Session{
 		Command: req.Command, Terminal: req.Terminal, Size: engine.Size(req.Size), Resized: resized, In: streams.In, Out: streams.Out,
 		Err: streams.Err, User: req.User, Env: req.Env, WorkingDir: req.WorkingDir,
+		OnStart: func() { streams.ReportWait("") },
 	}
 
 	if !req.Own {
-		name := runner.Name(e.Identity.ClusterID(), row)
-		if err := e.Runner.AwaitThaw(ctx, name); err != nil {
-			return 0, err
-		}
-		return e.Engine.Attach(ctx, name, session)
+		return e.attach(ctx, row, session, streams.ReportWait)
+	}
+	return e.runOneOff(ctx, v, row, req, session, streams.ReportWait)
+}
+
+// attach runs a command in a running container on this node.
+func (e *Service) attach(ctx context.Context, row fsm.Container, session engine.Session,
+	reportWait func(string)) (int, error) {
+	name := runner.Name(e.Identity.ClusterID(), row)
+	reportWait(fmt.Sprintf("%s/%d is paused while its volumes are copied", row.Service, row.Number))
+	if err := e.Runner.AwaitThaw(ctx, name); err != nil {
+		return 0, err
 	}
 
-	return e.runOneOff(ctx, v, row, req, session)
+	reportWait(e.Self + " is starting the command")
+	return e.Engine.Attach(ctx, name, session)
 }
 
 // runOneOff runs a command in a new container on this node.
 func (e *Service) runOneOff(ctx context.Context, v *fsm.State, row fsm.Container, req api.ExecRequest,
-	session engine.Session) (int, error) {
+	session engine.Session, reportWait func(string)) (int, error) {
+	reportWait(e.Self + " is preparing the image and the volumes")
 	sv, _ := v.Service(row.Service)
 	if err := e.claimNewVolumes(ctx, v, sv.SpecOf(row), row.Number); err != nil {
 		return 0, err
@@ -142,6 +153,7 @@ func (e *Service) runOneOff(ctx context.Context, v *fsm.State, row fsm.Container
 	command.DiscardsFiles = req.DiscardFiles
 	command.Warn = func(text string) { printWarning(session, text) }
 	code, err := e.Runner.RunOneOff(running, row, command, func(spec runner.Spec) (int, error) {
+		reportWait(e.Self + " is creating the container")
 		spec.Attach = &session
 		return e.Engine.RunOnce(running, spec)
 	})

@@ -3,6 +3,8 @@ package exec
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -37,10 +39,11 @@ func (e *pausableEngine) WatchFreeze(context.Context, map[string]string, []strin
 }
 
 // Attach runs a command that takes a second and never ends if it is paused at that time.
-func (e *pausableEngine) Attach(ctx context.Context, _ string, _ engine.Session) (int, error) {
+func (e *pausableEngine) Attach(ctx context.Context, _ string, s engine.Session) (int, error) {
 	if e.paused.Load() {
 		return 0, errors.New("container is paused")
 	}
+	s.ReportStart()
 	if time.Sleep(time.Second); e.paused.Load() {
 		<-ctx.Done()
 	}
@@ -79,6 +82,24 @@ func TestExecWaitsForAFreeze(t *testing.T) {
 		s, _ := newPausableService(t, 0, 20*time.Second)
 		if code, err := s.Exec(t.Context(), api.ExecRequest{Service: "acts", Number: 1, Command: []string{"true"}}, api.ExecStreams{}); code != 0 || err != nil {
 			t.Errorf("exec = %d, %v; want it to run after the freeze", code, err)
+		}
+	})
+}
+
+func TestExecReportsAFreezeUntilTheCommandStarts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, row := newPausableService(t, 0, 20*time.Second)
+		began := time.Now()
+		var got []string
+		streams := api.ExecStreams{OnWait: func(text string) {
+			got = append(got, fmt.Sprintf("%s: %s", time.Since(began), text))
+		}}
+
+		_, err := s.Exec(t.Context(), api.ExecRequest{Service: "acts", Number: 1, Command: []string{"true"}}, streams)
+		want := []string{"0s: acts/1 is paused while its volumes are copied",
+			"20s: " + row.Node + " is starting the command", "20s: "}
+		if err != nil || !slices.Equal(got, want) {
+			t.Errorf("reports = %q, %v; want %q", got, err, want)
 		}
 	})
 }

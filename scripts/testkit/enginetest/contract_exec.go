@@ -97,8 +97,9 @@ func testAttachWithTerminalAndOverrides(t *testing.T, b Fixture) {
 	c := b.MustRun(t, b.Spec(t))
 	var out strings.Builder
 	code, err := b.Attach(t.Context(), c.ID, engine.Session{Command: []string{b.ProgramPath, "5"}, Terminal: true,
-		Env: []string{"WHO=first", "WHO=last"}, WorkingDir: "/dev", Out: &out, Err: &out})
-	if want := "5 of last in /dev\r\n"; err != nil || code != 5 || out.String() != want {
+		Env: []string{"WHO=first", "WHO=last"}, WorkingDir: "/dev", Out: &out, Err: &out,
+		OnStart: func() { out.WriteString("started: ") }})
+	if want := "started: 5 of last in /dev\r\n"; err != nil || code != 5 || out.String() != want {
 		t.Errorf("code %d, %v: %q; want code 5 and %q", code, err, out.String(), want)
 	}
 }

@@ -50,6 +50,8 @@ func startExec(ctx context.Context, s *engine.Session, cli *client.Client, id st
 func copyStreams(ctx context.Context, s *engine.Session, r types.HijackedResponse,
 	resize func(context.Context, container.ResizeOptions) error) (err error) {
 	context.AfterFunc(ctx, r.Close)
+	s.ReportStart()
+
 	var resizing sync.WaitGroup
 	defer resizing.Wait()
 

@@ -60,6 +60,7 @@ func (p *Engine) runExec(ctx context.Context, id string, s engine.Session) (code
 		return 0, false, fmt.Errorf("run a command in %.12s: %w", id, err)
 	}
 
+	s.ReportStart()
 	if s.Terminal {
 		finish, err := connectTerminal(cmd, s)
 		if err != nil {

@@ -4,13 +4,20 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/coder/websocket"
+	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
 	"orch/agent/api"
+	"orch/cmd/orchctl/app/container"
 	"orch/cmd/orchctl/cli"
 	"orch/cmd/orchctl/root/clitest"
 )
@@ -75,5 +82,59 @@ func TestInterruptedExecDoesNotBlameTheNode(t *testing.T) {
 		if err := clitest.Execute(ctx, []string{"exec", flag, "acts", "--", "psql"}, io.Discard, io.Discard); err == nil || err.Error() != want {
 			t.Errorf("error = %v, want %q", err, want)
 		}
+	}
+}
+
+// slowNode takes its time for each step of a command, which then runs for a minute without output.
+type slowNode struct {
+	acceptDelay time.Duration
+	waits       []string // each lasts for 2.5 s
+	output      string
+}
+
+func (n slowNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	time.Sleep(n.acceptDelay)
+	c, err := websocket.Accept(w, r, nil)
+	if err != nil {
+		return
+	}
+	defer c.Close(websocket.StatusNormalClosure, "")
+
+	out := api.NewExecWriter(r.Context(), c)
+	for _, text := range n.waits {
+		out.Send(api.ExecMessage{Waiting: &text})
+		time.Sleep(2500 * time.Millisecond)
+	}
+	io.WriteString(out.Stream(1), n.output)
+
+	time.Sleep(time.Minute)
+	out.Send(api.ExecMessage{Code: new(0)})
+}
+
+func TestExecSaysWhatItsStartWaitsFor(t *testing.T) {
+	for name, tt := range map[string]struct {
+		node slowNode
+		want string
+	}{
+		"a fast start":    {slowNode{waits: []string{"pulling", ""}}, ""},
+		"a slow start":    {slowNode{waits: []string{"pulling", "creating", ""}}, "waiting: creating\n"},
+		"a failed start":  {slowNode{waits: []string{"creating"}, output: "not found"}, ""},
+		"a node of 1.0.0": {slowNode{}, ""},
+		"a slow node": {slowNode{acceptDelay: 4500 * time.Millisecond},
+			"waiting: the node at n1:7480 has not responded yet\n"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			transport := httptest.NewTestServer(t, tt.node).Client().Transport.(*http.Transport)
+			cmd := &cobra.Command{}
+			cmd.SetContext(t.Context())
+			cmd.SetIn(strings.NewReader(""))
+
+			var stderr strings.Builder
+			session := &cli.Session{Stdout: io.Discard, Stderr: &stderr}
+			_, err := container.Interact(cmd, session, api.NewClient("n1:7480", transport), api.ExecRequest{})
+			if err != nil || stderr.String() != tt.want {
+				t.Errorf("%s: stderr = %q, %v; want %q", name, &stderr, err, tt.want)
+			}
+		})
 	}
 }

@@ -37,7 +37,7 @@ func execWithInput(cmd *cobra.Command, session *cli.Session, c *api.Client, o ap
 	mode inputMode) (int, error) {
 	streams := api.ExecStreams{Out: session.Stdout, Err: session.Stderr}
 	if mode == noInput || !isReadable(cmd.InOrStdin()) {
-		return c.Exec(cmd.Context(), o, streams)
+		return execWithProgress(cmd.Context(), session, c, o, streams)
 	}
 
 	streams.In = interruptibleInput{cmd.Context(), cmd.InOrStdin()}
@@ -50,7 +50,7 @@ func execWithInput(cmd *cobra.Command, session *cli.Session, c *api.Client, o ap
 		defer restore()
 	}
 
-	return c.Exec(cmd.Context(), o, streams)
+	return execWithProgress(cmd.Context(), session, c, o, streams)
 }
 
 // isReadable reports whether standard input can have anything for a command. Under nohup, reading it fails. In the

@@ -22,3 +22,16 @@ func TestPipeClosedByCtrlCIsNotTheEndOfInput(t *testing.T) {
 		}
 	})
 }
+
+func TestStartProgressSuitsARawTerminalAndEndsWithTheStart(t *testing.T) {
+	var out strings.Builder
+	progress := &startProgress{out: &out, isRaw: true}
+	progress.set("pulling")
+	io.WriteString(progress, "in time\n")
+	progress.set("")
+	io.WriteString(progress, "too late\n")
+
+	if want := "in time\r\n"; out.String() != want {
+		t.Errorf("output = %q, want %q", &out, want)
+	}
+}
