@@ -12,6 +12,7 @@ import (
 
 	"orch/agent/api"
 	"orch/agent/api/specfile"
+	"orch/cmd/orchctl/cli/await"
 	"orch/cmd/orchctl/compose"
 	"orch/fsm"
 	"orch/fsm/appspec"
@@ -187,6 +188,7 @@ func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]appspec.Sp
 		return parseNativeFiles(in, cmp.Or(a.scopedProject(), in.ProjectName))
 	}
 
+	in.OnPack = a.reportPacking
 	var running map[string]appspec.Spec
 	p, err := compose.ReadFiles(a.ctx, in, func(specs []appspec.Spec) compose.Cluster {
 		cluster := readCluster(specs)
@@ -224,6 +226,10 @@ func (a *applier) parseSpecFiles(in compose.Input, readCluster func([]appspec.Sp
 		externalVolumes: p.ExternalVolumes, skippedNames: p.SkippedNames,
 		named: p.Named, needed: p.Needed,
 		dir: p.Dir, origins: p.Origins, origin: p.Origin, volumeOrigins: p.VolumeOrigins, running: running}, nil
+}
+
+func (a *applier) reportPacking(source string) (done func()) {
+	return await.StepNamed(a.Session, "packing "+source)
 }
 
 // parseNativeFiles returns the services of all files, or the faults of all files. Unless project is

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -87,4 +88,22 @@ func TestWaitReportsOutcomeOfRolloutInProgress(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestSlowPackingSaysWhatItPacks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var stderr strings.Builder
+		a := newTestApplier(t, nil)
+		a.Stderr = &stderr
+		pack := func(source string, duration time.Duration) {
+			defer a.reportPacking(source)()
+			time.Sleep(duration)
+		}
+
+		pack("/shop/config", 3*time.Second)
+		pack("/shop/src", 4500*time.Millisecond)
+		if want := "waiting: packing /shop/src\n"; stderr.String() != want {
+			t.Errorf("stderr = %q, want %q", &stderr, want)
+		}
+	})
 }

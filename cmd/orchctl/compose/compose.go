@@ -113,6 +113,8 @@ type Input struct {
 	ListRefusals bool
 	// WithoutMountContent does not look into mounted directories, and packs nothing. The specs cannot be applied.
 	WithoutMountContent bool
+	// OnPack is called before a mounted directory or file is packed, and done afterwards. It may be nil.
+	OnPack func(source string) (done func())
 
 	workingDir string // set by FindFiles; its .env file is read as well
 }

@@ -213,6 +213,10 @@ func (cr *converter) pack(source string, skip func(string, fs.DirEntry) bool, at
 		return bundles.EmptyDirectory(), nil
 	}
 
+	if cr.input.OnPack != nil {
+		defer cr.input.OnPack(source)()
+	}
+
 	archive, err := bundles.Pack(source, bundles.KeepOwners, skip)
 	if err != nil || cr.hasSafeDefaults() {
 		return archive, err

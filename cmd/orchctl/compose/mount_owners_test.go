@@ -218,3 +218,20 @@ func TestCopiesKeepOtherOwnersOnceTheUpgradeIsFinished(t *testing.T) {
 		t.Errorf("warnings = %q, want one about the upgrade", before.Warnings)
 	}
 }
+
+func TestPackingIsReported(t *testing.T) {
+	const content = "services: {web: {image: nginx, volumes: ['./site:/site:ro']}}"
+	file := writeProject(t, map[string]string{"compose.yaml": content, "site/index.html": "hello"})
+
+	var got []string
+	in := Input{Files: []File{{Name: file, Content: []byte(content)}}, ProjectName: "shop"}
+	in.OnPack = func(source string) func() {
+		got = append(got, filepath.Base(source))
+		return func() { got = append(got, "done") }
+	}
+
+	_, err := ReadFiles(t.Context(), in, func([]appspec.Spec) Cluster { return Cluster{} })
+	if want := []string{"site", "done"}; err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("reports = %q, %v; want %q", got, err, want)
+	}
+}
