@@ -146,7 +146,12 @@ func (r *runner) check(ctx context.Context) (plan, error) {
 			connected = append(connected, m)
 		}
 	}
-	forEach(connected, func(m *machine) error { m.inspect(ctx, r.release.version); return nil })
+
+	forEach(connected, func(m *machine) error {
+		defer r.reportStep(m, "inspecting the machine")()
+		m.inspect(ctx, r.release.version)
+		return nil
+	})
 
 	p := makePlan(r.machines, r.release, r.cfg)
 	for _, m := range connected {
@@ -166,7 +171,9 @@ func (r *runner) check(ctx context.Context) (plan, error) {
 	}
 
 	if len(peers) > 1 {
+		done := r.reportStep(peers[0], "testing the ports between the machines")
 		checkPorts(ctx, peers, p.wireGuard)
+		done()
 	}
 
 	forEach(connected, func(m *machine) error { r.findDependencies(ctx, m, p.wireGuard); return nil })
