@@ -198,11 +198,20 @@ func (a invocation) exec(cmd *cobra.Command, o *execFlags, args []string) error 
 
 	code, err := execWithInput(cmd, a.Session, c, request, o.inputMode())
 	if err != nil && cmd.Context().Err() != nil {
-		return fmt.Errorf("interrupted before %s had finished", program)
+		return interruptedError(program, request)
 	}
 	if err == nil && code != 0 {
 		return cli.ExitError{Code: code, Err: fmt.Errorf("%s exited with code %d", program, code)}
 	}
 
 	return err
+}
+
+// interruptedError stands in for the node's warning of kept files, which orchctl no longer receives.
+func interruptedError(program string, request api.ExecRequest) error {
+	if !request.Own || request.DiscardFiles {
+		return fmt.Errorf("interrupted before %s had finished", program)
+	}
+	return fmt.Errorf("interrupted before %s had finished; if it wrote to mounted source code or a copy, "+
+		"'orchctl events %s' names the container that is kept", program, request.Service)
 }

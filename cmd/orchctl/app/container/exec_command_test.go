@@ -85,6 +85,19 @@ func TestInterruptedExecDoesNotBlameTheNode(t *testing.T) {
 	}
 }
 
+func TestInterruptedRunSaysWhereItsFilesAre(t *testing.T) {
+	clitest.ServeActs(t)
+	ctx, interrupt := context.WithCancel(t.Context())
+	interrupt()
+
+	for flag, want := range map[string]bool{"--rm": true, "--discard-files": false} {
+		err := clitest.Execute(ctx, []string{"run", "--project=", flag, "acts", "psql"}, io.Discard, io.Discard)
+		if err == nil || strings.Contains(err.Error(), "'orchctl events acts'") != want {
+			t.Errorf("%s: error = %v; want the hint = %t", flag, err, want)
+		}
+	}
+}
+
 // slowNode takes its time for each step of a command, which then runs for a minute without output.
 type slowNode struct {
 	acceptDelay time.Duration
