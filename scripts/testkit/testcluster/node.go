@@ -277,7 +277,8 @@ func (n *Node) Ctl(ctx context.Context, args ...string) (string, error) {
 	return WithoutSlowRequests(string(out)), nil
 }
 
-var slowRequestRE = regexp.MustCompile(`(?m)^waiting( \(\w+\))?: (the node (at|is) .*|the cluster has no leader)\n`)
+var slowRequestRE = regexp.MustCompile(`(?m)^waiting( \(\w+\))?: (the node (at|is) .*|the cluster has no leader|` +
+	`\S+ is (starting the command|preparing the image and the volumes|creating the container))\n`)
 
 // WithoutSlowRequests removes what orchctl prints about a request that takes long. On a busy machine, any command may
 // print that beside its result. The progress of rollouts and other operations stays.
