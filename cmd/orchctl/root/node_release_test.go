@@ -4,10 +4,14 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"testing"
+	"time"
 
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
+	"orch/scripts/testkit/enginetest"
+	"orch/scripts/testkit/testutil"
 )
 
 func TestNodeBefore100IsRefused(t *testing.T) {
@@ -41,4 +45,21 @@ func TestNodeOf100IsAccepted(t *testing.T) {
 	report := fmt.Sprintf(`{"node": "n1", "version": "1.0.0", "level": %d}`, fsm.ExplicitSettingsLevel)
 	clitest.InterceptRequests(t, clitest.RespondAt("/v1/node/report", report))
 	clitest.WantOutput(t, "ls", "web")
+}
+
+func TestWaitForAHungNodeIsReported(t *testing.T) {
+	testutil.SlowTier(t)
+	clitest.ServeShop(t)
+
+	var stderr enginetest.SyncBuffer
+	clitest.InterceptRequests(t, func(_ http.ResponseWriter, r *http.Request) bool {
+		for r.Context().Err() == nil && !strings.Contains(stderr.String(), "has not responded yet") {
+			time.Sleep(10 * time.Millisecond)
+		}
+		return false
+	})
+
+	if err := clitest.Execute(t.Context(), []string{"ls"}, io.Discard, &stderr); err != nil {
+		t.Errorf("orchctl has not said that it waits for the node: %v", err)
+	}
 }

@@ -75,7 +75,11 @@ func (a *app) useConnector() {
 		if err != nil {
 			return nil, err
 		}
-		if err := a.checkRelease(ctx, c); err != nil {
+
+		done := await.StepNamed(&a.Session, "the node at "+c.Addr()+" has not responded yet")
+		err = a.checkRelease(ctx, c)
+		done()
+		if err != nil {
 			c.Close()
 			return nil, err
 		}
