@@ -139,8 +139,10 @@ func (a *applier) waitForLocks(projects []string) error {
 		}
 
 		if progress == nil {
-			fmt.Fprintln(a.Stderr, "waiting:", err)
-			progress = await.NewProgress(&cli.Session{Stderr: a.Stderr}) // also with -o json: CI ends a silent job
+			progress = await.NewProgress(a.Session)
+			if !a.HidesProgress() {
+				fmt.Fprintln(a.Stderr, "waiting:", err)
+			}
 		}
 		progress.Repeat(err.Error())
 
