@@ -126,15 +126,17 @@ func (n slowNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 func TestExecSaysWhatItsStartWaitsFor(t *testing.T) {
 	for name, tt := range map[string]struct {
-		node slowNode
-		want string
+		node    slowNode
+		onePipe bool
+		want    string
 	}{
-		"a fast start":    {slowNode{waits: []string{"pulling", ""}}, ""},
-		"a slow start":    {slowNode{waits: []string{"pulling", "creating", ""}}, "waiting: creating\n"},
-		"a failed start":  {slowNode{waits: []string{"creating"}, output: "not found"}, ""},
-		"a node of 1.0.0": {slowNode{}, ""},
-		"a slow node": {slowNode{acceptDelay: 4500 * time.Millisecond},
-			"waiting: the node at n1:7480 has not responded yet\n"},
+		"a fast start":    {node: slowNode{waits: []string{"pulling", ""}}},
+		"a slow start":    {node: slowNode{waits: []string{"pulling", "creating", ""}}, want: "waiting: creating\n"},
+		"with 2>&1":       {node: slowNode{waits: []string{"pulling", "creating", ""}}, onePipe: true},
+		"a failed start":  {node: slowNode{waits: []string{"creating"}, output: "not found"}},
+		"a node of 1.0.0": {},
+		"a slow node": {node: slowNode{acceptDelay: 4500 * time.Millisecond},
+			want: "waiting: the node at n1:7480 has not responded yet\n"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			transport := httptest.NewTestServer(t, tt.node).Client().Transport.(*http.Transport)
@@ -143,7 +145,7 @@ func TestExecSaysWhatItsStartWaitsFor(t *testing.T) {
 			cmd.SetIn(strings.NewReader(""))
 
 			var stderr strings.Builder
-			session := &cli.Session{Stdout: io.Discard, Stderr: &stderr}
+			session := &cli.Session{Stdout: io.Discard, Stderr: &stderr, OnePipe: tt.onePipe}
 			_, err := container.Interact(cmd, session, api.NewClient("n1:7480", transport), api.ExecRequest{})
 			if err != nil || stderr.String() != tt.want {
 				t.Errorf("%s: stderr = %q, %v; want %q", name, &stderr, err, tt.want)

@@ -3,7 +3,9 @@ package container
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
+	"slices"
 	"sync"
 
 	"orch/agent/api"
@@ -16,12 +18,44 @@ func execWithProgress(ctx context.Context, session *cli.Session, c *api.Client, 
 	streams api.ExecStreams) (int, error) {
 	progress := &startProgress{out: session.Stderr, isRaw: o.Terminal && cli.IsTerminal(session.Stderr)}
 	streams.OnWait = progress.set
+	if session.OnePipe { // a script would take a report for the command's output
+		progress.out = io.Discard
+	}
+
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	if o.Terminal {
+		streams.In = rawInput{in: streams.In, progress: progress, cancel: cancel}
+	}
 
 	reporting := *session
 	reporting.Stderr = progress
 	defer await.Report(&reporting, progress.describe)()
 
-	return c.Exec(ctx, o, streams)
+	code, err := c.Exec(ctx, o, streams)
+	if err != nil && errors.Is(context.Cause(ctx), errStartInterrupted) {
+		err = errStartInterrupted
+	}
+	return code, err
+}
+
+var errStartInterrupted = errors.New("interrupted while the command was starting")
+
+// rawInput ends the wait for a start at Ctrl-C, which a terminal in raw mode sends as a byte instead of a signal.
+type rawInput struct {
+	in       io.Reader
+	progress *startProgress
+	cancel   context.CancelCauseFunc
+}
+
+func (r rawInput) Read(b []byte) (int, error) {
+	const ctrlC = 3
+
+	n, err := r.in.Read(b)
+	if r.progress.describe() != "" && slices.Contains(b[:n], ctrlC) {
+		r.cancel(errStartInterrupted)
+	}
+	return n, err
 }
 
 // startProgress is what a command's start waits for. It writes reports only during that wait, so that none lands in

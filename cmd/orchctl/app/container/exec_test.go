@@ -35,3 +35,22 @@ func TestStartProgressSuitsARawTerminalAndEndsWithTheStart(t *testing.T) {
 		t.Errorf("output = %q, want %q", &out, want)
 	}
 }
+
+func TestCtrlCInARawTerminalInterruptsOnlyTheStart(t *testing.T) {
+	for _, tt := range []struct {
+		waitsFor, typed string
+		want            error
+	}{
+		{"pulling", "ls\x03", errStartInterrupted},
+		{"pulling", "ls\r", nil},
+		{"", "\x03", nil},
+	} {
+		ctx, cancel := context.WithCancelCause(t.Context())
+		in := rawInput{in: strings.NewReader(tt.typed), progress: &startProgress{text: tt.waitsFor}, cancel: cancel}
+
+		sent, _ := io.ReadAll(in)
+		if got := context.Cause(ctx); got != tt.want || string(sent) != tt.typed {
+			t.Errorf("%q while waiting for %q: sent %q, cause = %v; want %v", tt.typed, tt.waitsFor, sent, got, tt.want)
+		}
+	}
+}
