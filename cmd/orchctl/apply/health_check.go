@@ -40,10 +40,6 @@ type rolledOut struct {
 
 // waitForHealthChecks is the last step, so that neither --atomic nor a take-over takes its error for a failed rollout.
 func (a *applier) waitForHealthChecks() error {
-	if a.target().isDisposable() {
-		return nil
-	}
-
 	r := a.rolledOut
 	err := await.HealthChecks(a.ctx, a.Session, a.client, await.ServicesOf(r.watches), r.began, a.waitLimit)
 	if err == nil {

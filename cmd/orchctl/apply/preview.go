@@ -163,7 +163,10 @@ func (a *previewTarget) runPreview(in compose.Input) (err error) {
 	}
 
 	a.created = p.New
-	if err = a.applyInput(in); err == nil && !a.dry {
+	if err = a.applyInput(in); err == nil {
+		err = a.waitForHealthChecks()
+	}
+	if err == nil && !a.dry {
 		err = a.renewPreview()
 	}
 	if err != nil && !a.lostLock(err) {

@@ -23,4 +23,7 @@ func TestCheckThatNeverPassedFailsApply(t *testing.T) {
 	c.awaitHealthy("worker", 1) // it is in rotation
 	c.expectTexts("ps worker", "unhealthy", "health.command exited with code")
 	c.expectRejected(problem, "status", "--check")
+
+	c.ctl("project", "set", "shop", "--preview-domain", "test", "--preview-auth", "none")
+	c.expectRejected(problem, "preview", "up", "pr-1", "-p", "shop", "-f", path)
 }
