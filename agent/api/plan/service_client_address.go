@@ -31,7 +31,7 @@ func clientAddressNote(v *fsm.State, spec appspec.Spec) string {
 	if spec.ClientAddress != nil {
 		withoutRights = "refuses outside clients"
 	}
-	return fmt.Sprintf("on %s, the containers see each client's own address. That needs orchd on their node: "+
+	return fmt.Sprintf("on %s, the containers now see each client's own address. That needs orchd on their node: "+
 		"while it is away, its connections end, and new ones wait or go to another replica. "+
 		"A node without root or with --firewall off %s, and one whose iptables fail admits no outside client "+
 		"(to connect directly, set client_address: false)",

@@ -19,7 +19,7 @@ func TestPlanSaysWhenClientAddressesChange(t *testing.T) {
 		return []fsm.Service{{Name: spec.Name, Spec: spec, Revisions: []fsm.Revision{{Number: 1, Spec: spec, Marks: marks}}}}
 	}
 	applied := appspec.SpecMarks{SafeDefaults: true}
-	const level, begins = fsm.SafeDefaultsLevel, "on TCP ports 25, 993, the containers see each client's own address"
+	const level, begins = fsm.SafeDefaultsLevel, "on TCP ports 25, 993, the containers now see each client's own address"
 
 	for name, x := range map[string]struct {
 		level    int

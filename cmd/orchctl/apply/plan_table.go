@@ -241,8 +241,8 @@ func (p planPrinter) printNotes() {
 func (p planPrinter) printConsequences() {
 	p.detail("warning", p.Memory)
 	if p.Pause {
-		p.detail("pause", "the old container stops first; "+
-			"requests wait until the new one is healthy, up to orchd's --planned-hold")
+		p.detail("pause", "the old container stops first; requests wait until the new one is healthy, up to orchd's "+
+			"--planned-hold, but other containers' TCP connections only until it listens")
 	}
 	if p.AvoidPause != "" {
 		p.once("note", "to avoid the pause: "+p.AvoidPause)

@@ -38,7 +38,7 @@ func TestClientAddress(t *testing.T) {
 	}
 
 	s := newPeerLab(t, deb)
-	if want := "on TCP ports 2525, 2526, the containers see each client's own address"; !strings.Contains(s.plan, want) {
+	if want := "on TCP ports 2525, 2526, the containers now see each client's own address"; !strings.Contains(s.plan, want) {
 		t.Errorf("the plan lacks %q:\n%s", want, s.plan)
 	}
 
