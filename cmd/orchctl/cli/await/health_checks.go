@@ -31,7 +31,7 @@ type checkWatch struct {
 	revisions map[string]uint64 // of each service that was seen with a check that has not passed
 }
 
-// check fails if such a service is replaced or stopped, because its check would then seem to have passed.
+// check fails if such a service is replaced, stopped or asleep, because its check would then seem to have passed.
 func (w checkWatch) check(o api.Overview) (pending string, err error) {
 	for _, name := range w.services {
 		s := watchService(o, name)
@@ -46,6 +46,9 @@ func (w checkWatch) check(o api.Overview) (pending string, err error) {
 		}
 		if err := s.checkIntent(wantRunning); err != nil {
 			return "", fmt.Errorf("service %s: %w", name, err)
+		}
+		if s.status.State == api.StateSleeping {
+			return "", fmt.Errorf("service %s: its preview has fallen asleep before it passed its health check", name)
 		}
 		if newest > awaited {
 			return "", fmt.Errorf("service %s: %w", name, replacedError(awaited, newest))
