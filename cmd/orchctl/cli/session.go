@@ -25,6 +25,8 @@ type Session struct {
 	Timeout        time.Duration // for each request
 	// OnePipe is IsOnePipe of the process's streams. It stays set in a copy that wraps or discards one of them.
 	OnePipe bool
+	// RunsProgram is set if the output is that of a program in a container.
+	RunsProgram bool
 	// Connect returns a client for the node that the flags and the environment select.
 	Connect func(context.Context) (*api.Client, error)
 	// Reconnect replaces a client whose node has stopped responding, or returns it if there is no other.
@@ -48,8 +50,8 @@ func IsOnePipe(stdout, stderr io.Writer) bool {
 	return err == nil && secondErr == nil && os.SameFile(first, second) && !IsTerminal(out)
 }
 
-// HidesProgress reports whether progress on stderr would end up in the JSON that a script parses, as in '2>&1 | jq'.
-func (s *Session) HidesProgress() bool { return s.Output == "json" && s.OnePipe }
+// HidesProgress reports whether progress on stderr would end up in what a script parses, as in '2>&1 | jq'.
+func (s *Session) HidesProgress() bool { return s.OnePipe && (s.Output == "json" || s.RunsProgram) }
 
 // WithClient calls f with a client and a context that expires after --timeout.
 func (s *Session) WithClient(cmd *cobra.Command, f func(context.Context, *api.Client) error) error {

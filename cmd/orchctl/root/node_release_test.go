@@ -63,3 +63,20 @@ func TestWaitForAHungNodeIsReported(t *testing.T) {
 		t.Errorf("orchctl has not said that it waits for the node: %v", err)
 	}
 }
+
+func TestWaitForASlowNodeStaysOutOfCapturedOutput(t *testing.T) {
+	testutil.SlowTier(t)
+	clitest.ServeShop(t)
+	clitest.InterceptRequests(t, func(_ http.ResponseWriter, r *http.Request) bool {
+		if r.URL.Path == "/v1/node/report" {
+			time.Sleep(5 * time.Second)
+		}
+		return false
+	})
+
+	var both enginetest.SyncBuffer
+	err := clitest.Execute(t.Context(), []string{"exec", "db", "id"}, &both, &both)
+	if strings.Contains(both.String(), "waiting") {
+		t.Errorf("output = %q (%v), want only that of the program", both.String(), err)
+	}
+}

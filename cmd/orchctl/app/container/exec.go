@@ -85,6 +85,7 @@ func (a Commands) withExec(cmd *cobra.Command, o *execFlags) *cobra.Command {
 
 	rule := selection.Rule{Args: 1, Changes: true, PassesOutput: true, Undeployed: o.request.Own}
 	selection.Bind(cmd, a.Session, rule, func(a invocation, args []string) error { return a.exec(cmd, o, args) })
+	cmd.PreRun = func(*cobra.Command, []string) { a.RunsProgram = true }
 
 	required := 2
 	if o.request.Own {

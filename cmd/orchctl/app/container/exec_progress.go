@@ -18,9 +18,6 @@ func execWithProgress(ctx context.Context, session *cli.Session, c *api.Client, 
 	streams api.ExecStreams) (int, error) {
 	progress := &startProgress{out: session.Stderr, isRaw: o.Terminal && cli.IsTerminal(session.Stderr)}
 	streams.OnWait = progress.set
-	if session.OnePipe { // a script would take a report for the command's output
-		progress.out = io.Discard
-	}
 
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -29,7 +26,7 @@ func execWithProgress(ctx context.Context, session *cli.Session, c *api.Client, 
 	}
 
 	reporting := *session
-	reporting.Stderr = progress
+	reporting.Stderr, reporting.RunsProgram = progress, true
 	defer await.Report(&reporting, progress.describe)()
 
 	code, err := c.Exec(ctx, o, streams)
