@@ -26,11 +26,21 @@ func CheckEngine(ctx context.Context, cfg Config) error {
 	return e.Ping(ctx)
 }
 
-// Purge kills and removes all containers of the node that owns the data directory, and its networks
+// Purge kills and removes all containers of the node that owns the data directory, and its images, networks
 // and firewall rules. It returns the node's ID, or "" if the directory belongs to none, and the number of
 // containers. It fails while the node's daemon runs, which would restart them, and if cfg.NodeID is
 // set to another node.
 func Purge(ctx context.Context, cfg Config) (node string, removed int, err error) {
+	return purge(ctx, cfg, images.RemoveAll)
+}
+
+// PurgeExceptImages is Purge for a node that may start again. It may have the only copy of a pushed image.
+func PurgeExceptImages(ctx context.Context, cfg Config) (node string, removed int, err error) {
+	return purge(ctx, cfg, func(context.Context, any, string) error { return nil })
+}
+
+func purge(ctx context.Context, cfg Config,
+	removeImages func(ctx context.Context, engine any, cluster string) error) (node string, removed int, err error) {
 	dir, err := datadir.Open(cfg.DataDir)
 	if err != nil {
 		return "", 0, err
@@ -75,7 +85,7 @@ func Purge(ctx context.Context, cfg Config) (node string, removed int, err error
 	if err := removeProjectNetworks(ctx, e, id.ClusterID, id.NodeID); err != nil {
 		return id.NodeID, len(list), err
 	}
-	if err := images.RemoveAll(ctx, e, id.ClusterID); err != nil {
+	if err := removeImages(ctx, e, id.ClusterID); err != nil {
 		return id.NodeID, len(list), err
 	}
 

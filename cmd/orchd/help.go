@@ -29,7 +29,7 @@ var flagGroups = []struct {
 	{"DNS failover", []string{"dns-name", "dns-server", "dns-key", "public-addr"}},
 	{"Snapshot", []string{"snapshot-to", "snapshot-every", "snapshot-keep"}},
 	{"Logging", []string{"log-level", "log-format", "access-log", "logs-keep", "logs-max-size", "stats-max-size", "audit-keep", "audit-max-size"}},
-	{"Other", []string{"relieve", "no-descriptions", "help"}},
+	{"Other", []string{"relieve", "keep-images", "no-descriptions", "help"}},
 }
 
 // forEachFlagGroup calls f for each group that contains flags of cmd, own or inherited.

@@ -168,9 +168,10 @@ func checkEngineCommand(cfg *agent.Config, stdout io.Writer) *cobra.Command {
 }
 
 func purgeCommand(cfg *agent.Config, stdout io.Writer) *cobra.Command {
-	return &cobra.Command{
-		Use: "purge", Short: "Remove all of this node's containers and iptables rules", Args: cobra.NoArgs,
-		Long: `Kill and remove all of this node's containers, and remove its iptables rules.
+	var keepImages bool
+	cmd := &cobra.Command{
+		Use: "purge", Short: "Remove all of this node's containers, images and iptables rules", Args: cobra.NoArgs,
+		Long: `Kill and remove all of this node's containers, and remove the cluster's images and its iptables rules.
 
 orchd must not be running. The node's identity is read from the data directory. Pass the same
 --data-dir, --engine and --process-image that orchd was started with.`,
@@ -180,7 +181,12 @@ orchd must not be running. The node's identity is read from the data directory. 
 				cfg.NodeID = "" // use the ID stored in the data directory
 			}
 
-			node, n, err := agent.Purge(cmd.Context(), cfg.Complete())
+			purge := agent.Purge
+			if keepImages {
+				purge = agent.PurgeExceptImages
+			}
+
+			node, n, err := purge(cmd.Context(), cfg.Complete())
 			if err != nil {
 				return err
 			}
@@ -198,6 +204,9 @@ orchd must not be running. The node's identity is read from the data directory. 
 			return nil
 		},
 	}
+
+	cmd.Flags().BoolVar(&keepImages, "keep-images", false, "Keep the cluster's images, so that the node can start again")
+	return cmd
 }
 
 func newLogger(w io.Writer, level, format string) (*slog.Logger, error) {

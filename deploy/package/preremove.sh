@@ -10,9 +10,10 @@ done
 # Run this even without a running systemd, as during an image build, to remove the units' symlinks.
 systemctl disable --now acts-save.timer orchaws.service orchd.socket orchd.service >/dev/null 2>&1 || true
 systemctl stop orchd-volumes.socket 'orchd-volumes@*.service' orchd-restore.socket 'orchd-restore@*.service' >/dev/null 2>&1 || true
-# Remove the containers and iptables rules, which would otherwise be orphaned.
+# Remove the containers and iptables rules, which would otherwise be orphaned. A pushed image may exist only here.
 # Do not source /etc/default/orchd: it has systemd's syntax, which a shell may parse differently.
 options=$(sed -n 's/^ORCHD_OPTS=//p' /etc/default/orchd 2>/dev/null | tail -n 1 | tr -d "\"'")
 # shellcheck disable=SC2086
-orchd purge $options 2>/dev/null || orchd purge || echo "orchd: some of this node's containers may remain; check with 'docker ps'" >&2
+orchd purge --keep-images $options 2>/dev/null || orchd purge --keep-images ||
+	echo "orchd: some of this node's containers may remain; check with 'docker ps'" >&2
 systemctl stop orchd-watchdog.socket 'orchd-watchdog@*.service' >/dev/null 2>&1 || true
