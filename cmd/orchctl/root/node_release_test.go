@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"orch/cmd/orchctl/root/clitest"
 	"orch/fsm"
@@ -47,36 +46,19 @@ func TestNodeOf100IsAccepted(t *testing.T) {
 	clitest.WantOutput(t, "ls", "web")
 }
 
-func TestWaitForAHungNodeIsReported(t *testing.T) {
-	testutil.SlowTier(t)
-	clitest.ServeShop(t)
-
-	var stderr enginetest.SyncBuffer
-	clitest.InterceptRequests(t, func(_ http.ResponseWriter, r *http.Request) bool {
-		for r.Context().Err() == nil && !strings.Contains(stderr.String(), "has not responded yet") {
-			time.Sleep(10 * time.Millisecond)
-		}
-		return false
-	})
-
-	if err := clitest.Execute(t.Context(), []string{"ls"}, io.Discard, &stderr); err != nil {
-		t.Errorf("orchctl has not said that it waits for the node: %v", err)
-	}
-}
-
-func TestWaitForASlowNodeStaysOutOfCapturedOutput(t *testing.T) {
+func TestWaitForAHungNodeIsReportedExceptInCapturedOutput(t *testing.T) {
 	testutil.SlowTier(t)
 	clitest.ServeShop(t)
 	clitest.InterceptRequests(t, func(_ http.ResponseWriter, r *http.Request) bool {
-		if r.URL.Path == "/v1/node/report" {
-			time.Sleep(5 * time.Second)
-		}
-		return false
+		<-r.Context().Done()
+		return true
 	})
 
-	var both enginetest.SyncBuffer
-	err := clitest.Execute(t.Context(), []string{"exec", "db", "id"}, &both, &both)
-	if strings.Contains(both.String(), "waiting") {
-		t.Errorf("output = %q (%v), want only that of the program", both.String(), err)
+	for line, want := range map[string]bool{"ls": true, "exec db id": false} {
+		var both enginetest.SyncBuffer
+		err := clitest.Execute(t.Context(), strings.Fields("--timeout 6s "+line), &both, &both)
+		if err == nil || strings.Contains(both.String(), "has not responded yet") != want {
+			t.Errorf("%s: output = %q, error = %v; want an error, and a report = %t", line, both.String(), err, want)
+		}
 	}
 }
