@@ -58,6 +58,9 @@ func retryFor(
 		}
 
 		mayRetry := errors.Is(err, api.ErrNoLeader) || (unknown && kind == idempotent)
+		if !mayRetry && !unknown && lastUnknownErr != nil {
+			return unknownDespite(err)
+		}
 		if !mayRetry {
 			return err
 		}
@@ -81,6 +84,12 @@ func retryFor(
 		return fmt.Errorf("%w was found in time, so nothing was changed; requests are still being served: run 'orchctl status' to find the missing nodes, start them, and try again (%w)",
 			api.ErrNoLeader, err)
 	}
+}
+
+// unknownDespite reports the refusal of a retry, which an earlier attempt may have caused. It does not wrap the
+// refusal, because its code would tell the client that nothing was changed.
+func unknownDespite(refusal error) error {
+	return fmt.Errorf("%w: the change may have been applied before its retry failed: %v", api.ErrUnknown, refusal)
 }
 
 // retryInterval is a sixth of the election timeout in the lan profile.

@@ -67,6 +67,8 @@ func TestRetry(t *testing.T) {
 		// The error must not claim that nothing was changed.
 		"unknown, then no leader": {idempotent, []error{api.ErrUnknown, api.ErrNoLeader}, api.ErrUnknown,
 			api.ErrNoLeader, leaderWait},
+		"unknown, then a refusal": {idempotent, []error{api.ErrUnknown, fsm.ErrStale}, api.ErrUnknown,
+			fsm.ErrStale, retryInterval},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			tries, began := 0, time.Now()

@@ -127,7 +127,7 @@ func (s *Server) removeNode(w http.ResponseWriter, r *http.Request) {
 		case maybeApplied && errors.Is(err, fsm.ErrNoSuchNode):
 			return nil // the previous attempt succeeded
 		case maybeApplied && errors.Is(err, fsm.ErrStale):
-			return fmt.Errorf("%w: %w", api.ErrUnknown, err) // the previous attempt may have succeeded without being visible here yet
+			return unknownDespite(err) // the previous attempt may have succeeded without being visible here yet
 		}
 		return err
 	}))
