@@ -14,8 +14,8 @@ import (
 	"orch/scripts/test/chaos/observed"
 )
 
-// checkAcknowledged checks that every revision acknowledged to orchctl is stored as it was written.
-// Only the newest revisions are kept; checkLinearizable covers older ones through their numbers.
+// checkAcknowledged checks that every revision acknowledged to orchctl is stored as it was written, and no
+// refused one. Only the newest revisions are kept; checkLinearizable covers older ones through their numbers.
 func checkAcknowledged(r *Record) (violations []string) {
 	for _, final := range r.FinalStates {
 		stored := map[uint64]string{}
@@ -26,6 +26,8 @@ func checkAcknowledged(r *Record) (violations []string) {
 		for _, w := range r.Writes {
 			storedWhy, ok := stored[w.Revision]
 			switch {
+			case w.Refused && slices.Contains(slices.Collect(maps.Values(stored)), w.Why):
+				violations = append(violations, fmt.Sprintf("%s has %q, which was refused", final.Node, w.Why))
 			case w.Revision == 0:
 			case w.Revision > newest:
 				violations = append(violations, fmt.Sprintf("the newest revision on %s is %d, but %d was acknowledged to %s", final.Node, newest, w.Revision, w.Why))

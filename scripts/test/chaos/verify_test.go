@@ -104,6 +104,8 @@ func TestEveryPropertyCanFail(t *testing.T) {
 		{"acknowledged writes are on every node", `n1 has "b-1" as revision 6`, func(r *Record) {
 			r.Writes = append(r.Writes, observed.Write{At: 101 * second, Ended: 104 * second, Why: "c-1", Revision: 6})
 		}},
+		{"acknowledged writes are on every node", `n1 has "b-1", which was refused`,
+			func(r *Record) { r.Writes[1].Refused = true }},
 		{"equal state at equal index", "n3 and n1 differ at index 900", func(r *Record) { r.FinalStates[2].Bytes = []byte("stale") }},
 		{"equal state at equal index", "n2 is at index 899, but n1 is at 900", func(r *Record) { r.FinalStates[1].State.Applied = 899 }},
 		{"equal state at equal index", "2 of 3 nodes", func(r *Record) { r.FinalStates = r.FinalStates[:2] }},
