@@ -58,7 +58,7 @@ func retryFor(
 		}
 
 		mayRetry := errors.Is(err, api.ErrNoLeader) || (unknown && kind == idempotent)
-		if !mayRetry && !unknown && lastUnknownErr != nil {
+		if !mayRetry && lastUnknownErr != nil && errors.Is(err, fsm.ErrStale) {
 			return unknownDespite(err)
 		}
 		if !mayRetry {
@@ -86,10 +86,10 @@ func retryFor(
 	}
 }
 
-// unknownDespite reports the refusal of a retry, which an earlier attempt may have caused. It does not wrap the
-// refusal, because its code would tell the client that nothing was changed.
-func unknownDespite(refusal error) error {
-	return fmt.Errorf("%w: the change may have been applied before its retry failed: %v", api.ErrUnknown, refusal)
+// unknownDespite reports a retry's conflict, which an earlier attempt may have caused. It does not wrap the
+// conflict, because its code would tell the client that nothing was changed.
+func unknownDespite(conflict error) error {
+	return fmt.Errorf("%w: the change may have been applied before its retry failed: %v", api.ErrUnknown, conflict)
 }
 
 // retryInterval is a sixth of the election timeout in the lan profile.

@@ -67,8 +67,11 @@ func TestRetry(t *testing.T) {
 		// The error must not claim that nothing was changed.
 		"unknown, then no leader": {idempotent, []error{api.ErrUnknown, api.ErrNoLeader}, api.ErrUnknown,
 			api.ErrNoLeader, leaderWait},
-		"unknown, then a refusal": {idempotent, []error{api.ErrUnknown, fsm.ErrStale}, api.ErrUnknown,
+		"unknown, then a conflict": {idempotent, []error{api.ErrUnknown, fsm.ErrStale}, api.ErrUnknown,
 			fsm.ErrStale, retryInterval},
+		// Clients wait on such a refusal, and the first attempt cannot have caused it.
+		"unknown, then a lock": {idempotent, []error{api.ErrUnknown, fsm.ErrLocked}, fsm.ErrLocked,
+			api.ErrUnknown, retryInterval},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			tries, began := 0, time.Now()
