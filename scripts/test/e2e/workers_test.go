@@ -190,6 +190,7 @@ func TestSiteServesWhileItsWorkerFinishesAJob(t *testing.T) {
 
 	home := c.owner("data")
 	worker, web := c.containers("worker"), c.containers("web")
+	c.HTTP.Timeout = time.Minute // the proxy holds requests during the move, which a busy engine prolongs
 	stop, load := startGETs(t, ctx, c.others(home))
 	defer stop()
 
