@@ -99,7 +99,7 @@ func TestDrainNodeWithFullDisk(t *testing.T) {
 	}
 	stop()
 	for _, f := range load.Failures() {
-		t.Errorf("failed through %s: %s", f.Node, f.What)
+		t.Error("failed:", f)
 	}
 	free()
 	waitForFenced(t, ctx, c, small, false)

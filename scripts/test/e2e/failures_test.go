@@ -119,7 +119,7 @@ func checkOnlyInFlightFailed(t *testing.T, l *backgroundLoad) {
 		t.Errorf("more requests failed than were in flight: %v", failures)
 	}
 	for _, f := range failures {
-		t.Logf("failed: %s through %s: %s", f.At.Format(time.TimeOnly), f.Node, f.What)
+		t.Log("failed:", f)
 	}
 }
 

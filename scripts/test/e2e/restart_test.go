@@ -44,7 +44,7 @@ func startClusterUnderLoad(t *testing.T, flags []string) (c *cluster, ctx contex
 		t.Logf("%d GETs and %d POSTs, and %d GETs on new connections; the slowest took %s and %s; %d were retried because this machine stalled", load.OK.Load(), stopPosts(), fresh.OK.Load(),
 			load.Longest().Round(time.Millisecond), fresh.Longest().Round(time.Millisecond), transport.retries.Load())
 		for _, f := range append(load.Failures(), fresh.Failures()...) {
-			t.Errorf("failed through %s: %s", f.Node, f.What)
+			t.Error("failed:", f)
 		}
 		return max(load.Longest(), fresh.Longest())
 	}

@@ -163,7 +163,7 @@ func TestRollingUpdateFailsNoRequest(t *testing.T) {
 	t.Logf("3 containers of a new image after %s, %d requests meanwhile", time.Since(began).Round(time.Millisecond), all.OK.Load())
 	stopAll()
 	for _, f := range all.Failures() {
-		t.Errorf("failed through %s: %s", f.Node, f.What)
+		t.Error("failed:", f)
 	}
 
 	stopSome, some := startGETs(t, ctx, others)
@@ -206,7 +206,7 @@ func TestRollingUpdateFailsNoRequest(t *testing.T) {
 	t.Logf("the leader %s was killed during the update; done after %s, %d GETs and %d POSTs", leader.ID,
 		time.Since(began).Round(time.Millisecond), some.OK.Load(), posts)
 	for _, f := range some.Failures() {
-		t.Errorf("failed through %s: %s", f.Node, f.What)
+		t.Error("failed:", f)
 	}
 }
 
@@ -271,7 +271,7 @@ func TestFailedUpdateRollsBack(t *testing.T) {
 	stop()
 	t.Logf("%d requests, %d failed", load.OK.Load(), len(load.Failures()))
 	for _, f := range load.Failures() {
-		t.Errorf("failed through %s: %s", f.Node, f.What)
+		t.Error("failed:", f)
 	}
 }
 
@@ -327,7 +327,7 @@ func TestDrainFailsNoRequest(t *testing.T) {
 	stop()
 	t.Logf("%d GETs and %d POSTs", load.OK.Load(), stopPosts())
 	for _, f := range load.Failures() {
-		t.Errorf("failed through %s: %s", f.Node, f.What)
+		t.Error("failed:", f)
 	}
 }
 
@@ -375,7 +375,7 @@ func TestRowsRebalanceToReturnedNode(t *testing.T) {
 	stop()
 	t.Logf("two rows are back %s after the start of their node; %d requests", time.Since(began).Round(time.Millisecond), load.OK.Load())
 	for _, f := range load.Failures() {
-		t.Errorf("failed through %s: %s", f.Node, f.What)
+		t.Error("failed:", f)
 	}
 }
 

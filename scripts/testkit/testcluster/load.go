@@ -3,6 +3,7 @@ package testcluster
 import (
 	"context"
 	"fmt"
+	"io"
 	"maps"
 	"net/http"
 	"strings"
@@ -28,6 +29,10 @@ type Failure struct {
 	At   time.Time
 	Node string
 	What string
+}
+
+func (f Failure) String() string {
+	return fmt.Sprintf("%s through %s: %s", f.At.Format("15:04:05.000"), f.Node, f.What)
 }
 
 // Workers is the number of concurrent requests per node. Run stops after MaxRequests successful
@@ -71,6 +76,10 @@ func (l *Load) sendRequest(ctx context.Context, n *Node, path string) string {
 	if err != nil {
 		return err.Error()
 	}
+	var body []byte
+	if resp.StatusCode >= 300 {
+		body, _ = io.ReadAll(io.LimitReader(resp.Body, 200)) // the proxy's own errors name their cause there
+	}
 	discardBody(resp.Body)
 	for took := int64(time.Since(start)); ; {
 		if was := l.longest.Load(); was >= took || l.longest.CompareAndSwap(was, took) {
@@ -78,7 +87,8 @@ func (l *Load) sendRequest(ctx context.Context, n *Node, path string) string {
 		}
 	}
 	if resp.StatusCode >= 300 {
-		return fmt.Sprintf("%s from %s", resp.Status, resp.Header.Get("X-Orch-Container"))
+		return fmt.Sprintf("%s from %s after %s: %q", resp.Status, resp.Header.Get("X-Orch-Container"),
+			time.Since(start).Round(time.Millisecond), body)
 	}
 	l.OK.Add(1)
 	if strings.HasSuffix(resp.Header.Get("X-Orch-Turn"), " local") {
