@@ -145,7 +145,7 @@ func TestContainerMayReadLateWithinItsTimeout(t *testing.T) {
 		table.Services[0].Timeout, table.Services[0].MaxBody = time.Hour, 0
 
 		// A call by name has no limit of its own, so that a busy machine cannot make the client too slow.
-		const bodyTimeout = 6 * slowClientLimit // sending the header must also fit into it
+		const bodyTimeout = 3 * time.Second // connecting and sending the header must also fit into it
 		c := pp.startCallByName(t, Config{BodyTimeout: bodyTimeout}, table)
 		time.AfterFunc(2*bodyTimeout, func() { close(mayRead) })
 
