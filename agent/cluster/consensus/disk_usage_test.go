@@ -67,9 +67,12 @@ func TestAMillionCommandsStayBounded(t *testing.T) {
 		size         = 160       // size of a TakeTurns command
 		busy         = 768 << 20 // 1<<20 entries of about 250 bytes, plus the B+tree's unused space
 		afterRestart = 96 << 20
+		// The test is about size, not speed. On a busy disk, an append can take seconds, and Close
+		// waits for a compaction of some 200,000 entries.
+		patience = 5 * time.Minute
 	)
 	dir := filepath.Join(t.TempDir(), "raft")
-	cfg := Config{ID: "n1", Addr: "127.0.0.1:0", Dir: dir, Timings: lanTimings(t)}
+	cfg := Config{ID: "n1", Addr: "127.0.0.1:0", Dir: dir, Timings: lanTimings(t), StallLimit: patience}
 	m := &sumMachine{}
 	n, err := Open(cfg, m)
 	if err != nil {
@@ -105,7 +108,7 @@ func TestAMillionCommandsStayBounded(t *testing.T) {
 	// A restart resets TrailingLogs to the profile's value. The next snapshot then truncates the
 	// log, and the start after that compacts the file.
 	for _, more := range []uint64{0, 1} {
-		if err := n.Close(timeoutCtx(t, testTimeout)); err != nil {
+		if err := n.Close(timeoutCtx(t, patience)); err != nil {
 			t.Fatal(err)
 		}
 		m = &sumMachine{}
@@ -129,7 +132,7 @@ func TestAMillionCommandsStayBounded(t *testing.T) {
 	if m.total.Load() != commands {
 		t.Errorf("sum = %d, want a million", m.total.Load())
 	}
-	if err := n.Close(timeoutCtx(t, testTimeout)); err != nil {
+	if err := n.Close(timeoutCtx(t, patience)); err != nil {
 		t.Fatal(err)
 	}
 }
