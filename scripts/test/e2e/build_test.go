@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -44,10 +45,12 @@ func runBuild(dir string, args ...string) error {
 var raceTests testSet
 
 // useRaceDetector builds the nodes of a test with the race detector. That makes them several times
-// slower, so it is for the tests of failures and of concurrency. `make test-smoke` turns it off.
+// slower, so it is for the tests of failures and of concurrency. If ORCH_TEST_RACE is set, only the
+// tests that it names get the detector.
 func useRaceDetector(t *testing.T) {
 	t.Helper()
-	if os.Getenv("ORCH_TEST_RACE") == "off" {
+	test, _, _ := strings.Cut(t.Name(), "/")
+	if only, ok := os.LookupEnv("ORCH_TEST_RACE"); ok && !slices.Contains(strings.Fields(only), test) {
 		return
 	}
 	requireCompiler(t)
