@@ -18,7 +18,7 @@ type NodeInfo struct {
 	ProxyAddr    string         `json:"proxy_addr"`
 	Role         string         `json:"role"` // leader, voter or nonvoter
 	Status       fsm.NodeStatus `json:"status"`
-	AppliedIndex uint64         `json:"applied_index"`
+	AppliedIndex uint64         `json:"applied_index"` // 0 if it does not respond
 	Version      string         `json:"version"`
 	Level        int            `json:"level,omitempty"` // the level it supports; absent if it does not respond
 	// Labels are set by users.

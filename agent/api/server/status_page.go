@@ -29,7 +29,7 @@ th, td { text-align: left; padding: .25rem .8rem .25rem 0; border-bottom: 1px so
 {{end}}<h2>Services</h2><table><tr><th>Service<th>Desired<th>Healthy<th>Range<th>Turn<th>Requests<th>Hosts<th>Reason</tr>
 {{range .Status.Services}}<tr><td>{{.Name}}<td>{{.Desired}}<td>{{.Healthy}}<td>{{.Min}}-{{.Max}}<td>{{.Turn}}<td>{{.RequestsInWindow}}<td>{{if .Private}}-{{else}}{{range .Hosts}}{{.}} {{else}}any host{{end}}{{end}}<td>{{.ScaleReason}}</tr>{{end}}</table>
 <h2>Nodes</h2><table><tr><th>Node<th>Address<th>Role<th>Status<th>Applied<th>Version</tr>
-{{range .Status.Nodes}}<tr><td>{{.ID}}<td>{{.Addr}}<td>{{.Role}}<td>{{.Status}}<td>{{.AppliedIndex}}<td>{{.Version}}</tr>{{end}}</table>
+{{range .Status.Nodes}}<tr><td>{{.ID}}<td>{{.Addr}}<td>{{.Role}}<td>{{.Status}}<td>{{or .AppliedIndex "-"}}<td>{{.Version}}</tr>{{end}}</table>
 </body></html>
 {{- define "alert"}}since {{.Since.Format "2006-01-02 15:04 MST"}}: {{.Reason}}; {{.Advice}}{{end}}
 `))

@@ -6,6 +6,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -47,7 +48,11 @@ func Table(w io.Writer, nodes []api.NodeInfo) {
 		if n.Status == fsm.NodeDraining && n.Drained {
 			n.Status = "drained"
 		}
-		cli.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%s\t%s\n",
-			n.ID, n.Addr, n.ProxyAddr, n.Role, n.Status, n.AppliedIndex, n.Version, strings.Join(labels, " "))
+		applied := "-" // the node did not respond
+		if n.AppliedIndex > 0 {
+			applied = strconv.FormatUint(n.AppliedIndex, 10)
+		}
+		cli.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n",
+			n.ID, n.Addr, n.ProxyAddr, n.Role, n.Status, applied, n.Version, strings.Join(labels, " "))
 	}
 }
