@@ -254,7 +254,7 @@ test-programs: test-packages ## Run the long tests, and those that need Docker, 
 	$(GO_TEST) $(PARALLEL) $(call deferred,slow)
 
 test-e2e: ## Run all end-to-end tests
-	$(GO_TEST_E2E) -timeout 90m ./scripts/test/e2e
+	unset ORCH_TEST_RACE; $(GO_TEST_E2E) -timeout 90m ./scripts/test/e2e
 
 test-machines: export ARCHS = $(HOST_ARCH)
 test-machines: package ## Test the package on three machines, including two chaos cases
