@@ -184,9 +184,9 @@ named        = $(strip $(foreach test,$(2),$(call require-test,$(1),$(test)))) \
 	-run '^($(shell echo $(2) | tr ' ' '|'))$$' ./$(1)
 require-test = $(if $(shell grep -lw '^func $(2)' $(1)/*_test.go),,$(error $(1) has no test $(2)))
 
-# The race detector would compile everything once more. The gate repeats these tests with it.
+# The race detector would compile everything once more. test-e2e repeats these tests with it.
 test-smoke: ## Run an end-to-end smoke test: three nodes, a crash, autoscaling and a killed leader
-	ORCH_TEST_RACE= $(GO_TEST_E2E) -timeout 20m $(call named,scripts/test/e2e,$(SMOKE_TESTS))
+	ORCH_TEST_RACE=off $(GO_TEST_E2E) -timeout 20m $(call named,scripts/test/e2e,$(SMOKE_TESTS))
 
 ##@ Parts of the gate, beside lint; the slow tier has all of their tests
 .PHONY: gate-race gate-model gate-engine gate-acts gate-e2e
@@ -221,8 +221,6 @@ gate-acts: ## Visit acts in a browser
 GUARANTEE_TESTS = $(or $(shell grep -F '| `scripts/test/e2e` |' docs/dev/architecture.md | cut -d '|' -f 4 | grep -oE '\w+'), \
 	$(error docs/dev/architecture.md has no table of end-to-end tests))
 
-# Nodes with the race detector take several times the CPU, so only test-e2e has it in every test that asks for it.
-gate-e2e: export ORCH_TEST_RACE = $(SMOKE_TESTS) TestHandoverFailsNoRequest
 gate-e2e: ## Run the end-to-end tests of the guarantees in docs/dev/architecture.md, and one of the dashboard
 	$(GO_TEST_E2E) -timeout 40m $(call named,scripts/test/e2e,$(GUARANTEE_TESTS) TestDashboard)
 
@@ -254,7 +252,7 @@ test-programs: test-packages ## Run the long tests, and those that need Docker, 
 	$(GO_TEST) $(PARALLEL) $(call deferred,slow)
 
 test-e2e: ## Run all end-to-end tests
-	unset ORCH_TEST_RACE; $(GO_TEST_E2E) -timeout 90m ./scripts/test/e2e
+	$(GO_TEST_E2E) -timeout 90m ./scripts/test/e2e
 
 test-machines: export ARCHS = $(HOST_ARCH)
 test-machines: package ## Test the package on three machines, including two chaos cases

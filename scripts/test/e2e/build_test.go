@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -45,12 +44,10 @@ func runBuild(dir string, args ...string) error {
 var raceTests testSet
 
 // useRaceDetector builds the nodes of a test with the race detector. That makes them several times
-// slower, so it is for the tests of failures and of concurrency. If ORCH_TEST_RACE is set, only the
-// tests that it names get the detector.
+// slower, so it is for the tests of failures and of concurrency. `make test-smoke` turns it off.
 func useRaceDetector(t *testing.T) {
 	t.Helper()
-	test, _, _ := strings.Cut(t.Name(), "/")
-	if only, ok := os.LookupEnv("ORCH_TEST_RACE"); ok && !slices.Contains(strings.Fields(only), test) {
+	if os.Getenv("ORCH_TEST_RACE") == "off" {
 		return
 	}
 	requireCompiler(t)
