@@ -5,6 +5,8 @@ import (
 	"database/sql"
 	"io"
 
+	"github.com/jackc/pgx/v5/pgtype"
+
 	"orch/agent/lib/objects"
 )
 
@@ -114,9 +116,10 @@ type pieceReader struct {
 	ctx         context.Context
 	store       *postgresPhotoStore
 	key         string
-	offset, end int64  // range that has not been fetched yet
-	buffered    []byte // fetched but not yet read
-	reserved    bool   // holds one piece of the read-ahead budget
+	offset, end int64 // range that has not been fetched yet
+	reserved    bool  // holds one piece of the read-ahead budget
+	// buffered was fetched but not yet read. Scanning into a []byte would copy it twice.
+	buffered pgtype.PreallocBytes
 }
 
 // Open implements blobStore. The first query returns all of a small photo.
