@@ -31,10 +31,22 @@ func readCost(ctx context.Context, c *testcluster.Cluster) (clusterCost, error) 
 	return cost, err
 }
 
-// measureLightTraffic sends a few requests a second to each of ten services. The versions take turns.
+// measureLightTraffic has the default settings, with which 1.0.0 keeps connections and later releases do not.
 func measureLightTraffic(ctx context.Context, versions []*version, r *results) error {
+	return measureTraffic(ctx, versions, r, "light traffic")
+}
+
+// measureKeptConnections shows any change that the cost of new connections would hide.
+func measureKeptConnections(ctx context.Context, versions []*version, r *results) error {
+	return measureTraffic(ctx, versions, r, "light traffic on kept connections", "keep_alive: true")
+}
+
+// measureTraffic sends a few requests a second to each of ten services. The versions take turns.
+func measureTraffic(ctx context.Context, versions []*version, r *results, name string, settings ...string) error {
 	traffic := testcluster.NewLightTraffic(lightServices)
-	services := workload{spec: traffic.Spec(), containers: 2 * lightServices, flags: []string{"--profile=cloud"}}
+	services := workload{
+		spec: traffic.Spec(settings...), containers: 2 * lightServices, flags: []string{"--profile=cloud"},
+	}
 	send := func(c *testcluster.Cluster, d time.Duration) (clusterCost, error) {
 		sending, cancel := context.WithTimeout(ctx, d)
 		defer cancel()
@@ -56,18 +68,18 @@ func measureLightTraffic(ctx context.Context, versions []*version, r *results) e
 					return err
 				}
 
-				r.addCost(versions[i], before, after)
+				r.addCost(name, versions[i], before, after)
 			}
 		}
 		return nil
 	})
 }
 
-func (r *results) addCost(v *version, before, after clusterCost) {
+func (r *results) addCost(name string, v *version, before, after clusterCost) {
 	elapsed := after.at.Sub(before.at)
 	days := elapsed.Hours() / 24
 
-	r.add("light traffic, commands a second", v, float64(after.commands-before.commands)/elapsed.Seconds())
-	r.add("light traffic, GB a day written by one node", v, float64(after.written-before.written)/1e9/days)
-	r.add("light traffic, % of a core for three nodes", v, 100*(after.cpu-before.cpu).Seconds()/elapsed.Seconds())
+	r.add(name+", commands a second", v, float64(after.commands-before.commands)/elapsed.Seconds())
+	r.add(name+", GB a day written by one node", v, float64(after.written-before.written)/1e9/days)
+	r.add(name+", % of a core for three nodes", v, 100*(after.cpu-before.cpu).Seconds()/elapsed.Seconds())
 }

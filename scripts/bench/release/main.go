@@ -29,13 +29,13 @@ func main() {
 // parts are the measurements, by the names that -parts takes.
 var parts = map[string]func(context.Context, []*version, *results) error{
 	"turns": measureTurns, "photos": measurePhotos, "repair": measureRepair, "idle": measureIdle,
-	"light": measureLightTraffic,
+	"light": measureLightTraffic, "kept": measureKeptConnections,
 }
 
 func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	f := flag.NewFlagSet("bench-release", flag.ContinueOnError)
 	against := f.String("against", "", "commits to compare with, separated by commas; the ratio is to the first")
-	selected := f.String("parts", "turns,photos,repair,idle,light", "what to measure")
+	selected := f.String("parts", "turns,photos,repair,idle,light,kept", "what to measure")
 	if err := f.Parse(args); err != nil {
 		return err
 	}
@@ -45,7 +45,7 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	names := strings.Split(*selected, ",")
 	for _, name := range names {
 		if parts[name] == nil {
-			return fmt.Errorf("-parts %q: expected turns, photos, repair, idle or light", name)
+			return fmt.Errorf("-parts %q: expected turns, photos, repair, idle, light or kept", name)
 		}
 	}
 	var versions []*version

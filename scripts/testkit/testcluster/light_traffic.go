@@ -25,8 +25,8 @@ func NewLightTraffic(services int) LightTraffic {
 }
 
 // Spec returns the services for WriteSpec. Each has two containers, and counts every request for
-// as long as possible.
-func (t LightTraffic) Spec() string {
+// as long as possible. Each also gets the extra lines.
+func (t LightTraffic) Spec(extra ...string) string {
 	const format = `name: s%02d
 image: IMAGE
 hosts: [%s]
@@ -35,11 +35,12 @@ env: {ACTS_DATA: /tmp}
 debug_headers: true
 scale: {min: 2, max: 2, count: all, window: 10m}
 rollout: {steady: 1s, healthy_within: 10m}
+%s
 `
 
 	var specs []string
 	for i, load := range t {
-		specs = append(specs, fmt.Sprintf(format, i, load.Host))
+		specs = append(specs, fmt.Sprintf(format, i, load.Host, strings.Join(extra, "\n")))
 	}
 	return strings.Join(specs, "---\n")
 }
