@@ -95,6 +95,28 @@ func TestDirectAcceptIsAnExceptionUntilABypassPrecedesIt(t *testing.T) {
 	check(exceptions, network.expectOpen, 0)
 }
 
+// Docker inserts the rules of a new network at the top, and only then moves DOCKER-USER ahead of them again.
+func TestRulesOfANewDockerNetworkAreNoExceptions(t *testing.T) {
+	network := newTestNetwork(t)
+	network.serve("container", ":80")
+	network.startFirewall(nil, neighborAddrs["peer"]).stop()
+	network.addRules("filter", `:DOCKER - [0:0]
+-A DOCKER -d 172.16.0.2 -j ACCEPT
+-I FORWARD -i lan0 -j ACCEPT
+-I FORWARD -i br-new -o br-new -j ACCEPT
+-I FORWARD -i br-new ! -o br-new -j ACCEPT
+-I FORWARD -o br-new -j DOCKER
+`)
+
+	fw := network.startFirewall(nil, neighborAddrs["peer"])
+	defer fw.stop()
+
+	network.expectBlocked("outsider", nodeAddr+":8000")
+	if log := fw.log.String(); strings.Count(log, "WARN") != 1 || !strings.Contains(log, `rule="-i lan0 -j ACCEPT"`) {
+		t.Errorf("want one warning, which names the administrator's rule, got:\n%s", log)
+	}
+}
+
 func withoutOurRules(listing string) (out string) {
 	for line := range strings.Lines(withoutCounters(listing)) {
 		if !strings.Contains(line, chainPrefix) {
