@@ -96,7 +96,7 @@ func TestDirectAcceptIsAnExceptionUntilABypassPrecedesIt(t *testing.T) {
 }
 
 // Docker inserts the rules of a new network at the top, and only then moves DOCKER-USER ahead of them again.
-func TestRulesOfANewDockerNetworkAreNoExceptions(t *testing.T) {
+func TestDockerNetworkRulesAreNoExceptions(t *testing.T) {
 	network := newTestNetwork(t)
 	network.serve("container", ":80")
 	network.startFirewall(nil, neighborAddrs["peer"]).stop()
