@@ -74,17 +74,20 @@ func (f *Firewall) warnOfPassedExceptions(t filterTable, parent, chain string) {
 		return
 	}
 	for _, rule := range t.rulesBefore(parent, chain)[bypass:] {
-		if ruleTarget(rule) == "ACCEPT" && !t.isFromDockerBridge(rule) {
+		opensPorts := ruleTarget(rule) == "ACCEPT" && t.mayAccept(rule, map[string]bool{})
+		if opensPorts && !t.isDockerNetworkRule(parent, rule) {
 			f.log.Warn("an ACCEPT rule no longer opens container ports; if it should, move it to the top of its chain",
 				"chain", parent, "rule", rule, "behind", t[parent][bypass-1])
 		}
 	}
 }
 
-// isFromDockerBridge recognizes Docker's own rules, which precede DOCKER-USER while it creates a network.
-func (t filterTable) isFromDockerBridge(rule string) bool {
-	words := strings.Fields(rule)
-	return words[0] == "-i" && slices.Contains(t[chainForward], "-o "+words[1]+" -j DOCKER")
+// isDockerNetworkRule recognizes Docker's own ACCEPT rules, which precede DOCKER-USER while it creates a network.
+func (t filterTable) isDockerNetworkRule(parent, rule string) bool {
+	bridge := strings.Fields(rule)[1]
+	from, to := "-i "+bridge, "-o "+bridge
+	hasDockerForm := rule == from+" "+to+" -j ACCEPT" || rule == from+" ! "+to+" -j ACCEPT"
+	return hasDockerForm && slices.Contains(t[parent], to+" -j DOCKER")
 }
 
 // newEarlyChain returns the chain that precedes a bypass of DOCKER-USER in FORWARD.

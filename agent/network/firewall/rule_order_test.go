@@ -103,17 +103,29 @@ func TestDockerNetworkRulesAreNoExceptions(t *testing.T) {
 	network.addRules("filter", `:DOCKER - [0:0]
 -A DOCKER -d 172.16.0.2 -j ACCEPT
 -I FORWARD -i lan0 -j ACCEPT
+-I FORWARD -i br-new -o docker0 -j ACCEPT
 -I FORWARD -i br-new -o br-new -j ACCEPT
 -I FORWARD -i br-new ! -o br-new -j ACCEPT
 -I FORWARD -o br-new -j DOCKER
+-I FORWARD -o br-new -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT
+-I FORWARD -o br-next -j DOCKER
+-I INPUT -i br-new -j ACCEPT
+-I INPUT -j DOCKER
 `)
 
 	fw := network.startFirewall(nil, neighborAddrs["peer"])
 	defer fw.stop()
 
 	network.expectBlocked("outsider", nodeAddr+":8000")
-	if log := fw.log.String(); strings.Count(log, "WARN") != 1 || !strings.Contains(log, `rule="-i lan0 -j ACCEPT"`) {
-		t.Errorf("want one warning, which names the administrator's rule, got:\n%s", log)
+	log := fw.log.String()
+	exceptions := []string{"-i lan0 -j ACCEPT", "-i br-new -o docker0 -j ACCEPT", "-i br-new -j ACCEPT"}
+	for _, rule := range exceptions {
+		if !strings.Contains(log, `rule="`+rule+`"`) {
+			t.Errorf("no warning names the administrator's rule %q:\n%s", rule, log)
+		}
+	}
+	if strings.Count(log, "WARN") != len(exceptions) {
+		t.Errorf("want a warning only for each of the administrator's rules, got:\n%s", log)
 	}
 }
 
