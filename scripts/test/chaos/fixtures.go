@@ -48,9 +48,10 @@ mkdir -p -m 700 orchd.large/volumes orchd/volumes; mount --bind orchd.large/volu
 	// The clients send 3,600 requests per window, in the middle of the range for five containers.
 	autoscaling = &fixture{specReplacements: []string{"requests_per_container: 1000000", "requests_per_container: 800, window: 30s"}}
 	// With so little CPU, two cores can send ten times as many requests as the containers can handle.
-	// Like any server with few workers, they then need max_in_flight.
+	// Like any server with few workers, they then need max_in_flight. The manual's value for one worker
+	// keeps the requests that a container holds within the flood's timeout, also on a slow machine.
 	cpuLimited = &fixture{specReplacements: []string{
-		"debug_headers:", "resources: {cpus: 0.01}\nmax_in_flight: 8\nhealth: {start_timeout: 1m}\ndebug_headers:",
+		"debug_headers:", "resources: {cpus: 0.01}\nmax_in_flight: 2\nhealth: {start_timeout: 1m}\ndebug_headers:",
 	}}
 )
 
