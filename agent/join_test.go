@@ -2,17 +2,21 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"strings"
 	"testing"
+	"time"
 
 	"orch/agent/api"
+	"orch/agent/cluster"
 	"orch/scripts/testkit/testutil"
 )
 
 // A new node never shows or acts on the old states in the log that it replays.
 func TestJoinerStartsFromTheCurrentState(t *testing.T) {
 	testutil.SlowTier(t)
-	testutil.WithoutRace(t) // with it, a busy machine replays the log for longer than a join waits
+	testutil.WithoutRace(t) // with it, a busy machine takes long to replay the log
 	first := startNode(t, "n1", nextLoopback())
 	a, err := first.Init(t.Context())
 	if err != nil {
@@ -42,5 +46,53 @@ func TestJoinerStartsFromTheCurrentState(t *testing.T) {
 			return
 		default:
 		}
+	}
+}
+
+// A node that gets the log may only be slow, so its join outlasts that of a node that the leader cannot reach.
+func TestJoinWaitsLongerIfTheLeaderReachesTheNode(t *testing.T) {
+	testutil.SlowTier(t) // a join waits 20 s for the leader
+	t.Parallel()
+	first := startNode(t, "n1", nextLoopback())
+	if _, err := first.Init(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	token, err := first.NewJoinToken(t.Context(), time.Hour, 2)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	// Neither node serves its API, so neither is promoted.
+	reached := openMember(t, "n2", nextLoopback()+":7480")
+	unreached := openMember(t, "n3", nextLoopback()+":7480", func(c *cluster.Config) { c.AdvertiseAddr = nextLoopback() })
+
+	ctx, giveUp := context.WithCancel(t.Context())
+	defer giveUp()
+	ended := make(chan error, 1)
+	go func() {
+		_, err := reached.Joiner.Join(ctx, first.cfg.APIAddr, token.Token)
+		ended <- err
+	}()
+	first.waitFor("n2 hears from the leader", func(context.Context) error {
+		if _, ok := reached.Views.Store.View().Node("n2"); !ok {
+			return errors.New("its log does not list it")
+		}
+		return nil
+	})
+
+	_, err = unreached.Joiner.Join(t.Context(), first.cfg.APIAddr, token.Token)
+	if err == nil || !strings.Contains(err.Error(), "check that the leader can reach") {
+		t.Errorf("the join of a node that the leader cannot reach: %v", err)
+	}
+
+	select {
+	case err := <-ended:
+		t.Fatalf("the join of a node that gets the log has ended as early: %v", err)
+	default:
+	}
+
+	giveUp()
+	if err := <-ended; err == nil || !strings.Contains(err.Error(), "this node gets the log") {
+		t.Errorf("the join of a node that gets the log: %v", err)
 	}
 }

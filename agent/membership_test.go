@@ -134,13 +134,18 @@ func joinWithAPIAddr(t *testing.T, id, apiAddr, via, token string) error {
 }
 
 // openMember opens the Raft log of a node that runs nothing else.
-func openMember(t *testing.T, id, apiAddr string) *cluster.Member {
+func openMember(t *testing.T, id, apiAddr string, options ...func(*cluster.Config)) *cluster.Member {
 	t.Helper()
 	ip, dir := nextLoopback(), fixture.OpenDir(t, filepath.Join(t.TempDir(), "data"))
-	member, err := cluster.Load(t.Context(), dir, cluster.Config{
+	cfg := cluster.Config{
 		NodeID: id, DataDir: dir.Path, Addr: ip, APIAddr: apiAddr, RaftAddr: ip + ":7481", Profile: "lan",
 		Logger: slog.New(slog.DiscardHandler), Registry: prometheus.NewRegistry(),
-	})
+	}
+	for _, option := range options {
+		option(&cfg)
+	}
+
+	member, err := cluster.Load(t.Context(), dir, cfg)
 	if err == nil {
 		err = member.OpenLog()
 	}

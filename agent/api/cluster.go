@@ -26,6 +26,9 @@ func (c *Client) Init(ctx context.Context) (a Admission, err error) {
 	return a, c.call(ctx, http.MethodPost, "/v1/init", nil, &a)
 }
 
+// PromotionTimeout is how long a join waits for an admitted node to catch up and become a voter.
+const PromotionTimeout = 2 * time.Minute
+
 // Join makes the node join the cluster of the node at addr.
 func (c *Client) Join(ctx context.Context, addr, token string) (a Admission, err error) {
 	return a, c.call(ctx, http.MethodPost, "/v1/join", map[string]string{"addr": addr, "token": token}, &a)

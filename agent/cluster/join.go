@@ -90,6 +90,9 @@ func (j *Joiner) Join(ctx context.Context, addr, token string) (api.Admission, e
 // waitForAdmission retries while an unreachable node holds this node's address. A machine that is
 // reinstalled under a new name may be back before the cluster has declared the old node dead.
 func (j *Joiner) waitForAdmission(ctx context.Context, addr string, token pki.Token) (api.Admitted, error) {
+	ctx, cancel := context.WithTimeout(ctx, contactTimeout)
+	defer cancel()
+
 	var addrInUse error
 	for {
 		a, err := j.requestAdmission(ctx, addr, token)
@@ -204,19 +207,29 @@ func (j *Joiner) fetchInitialState(ctx context.Context, creds pki.Credentials, a
 // joinDialTimeout suits any network, and a user who is waiting.
 const joinDialTimeout = 5 * time.Second
 
+// contactTimeout is how long a node waits to be admitted, and then to hear from the leader.
+const contactTimeout = 20 * time.Second
+
 // waitUntilVoter waits until the leader has promoted this node. Only then does it add to the
-// cluster's fault tolerance.
+// cluster's fault tolerance. A node that the leader reaches gets more time, because it has a log to replay.
 func (j *Joiner) waitUntilVoter(ctx context.Context, cluster string) error {
-	tick := time.NewTicker(pollInterval)
-	defer tick.Stop()
-	for {
-		if _, ok := j.views.Store.View().Node(j.cfg.NodeID); ok && j.views.Raft.Status().Voter {
+	ctx, cancel := context.WithTimeout(ctx, api.PromotionTimeout)
+	defer cancel()
+
+	for start := time.Now(); ; backoff.Sleep(ctx, pollInterval) {
+		status := j.views.Raft.Status()
+		_, isListed := j.views.Store.View().Node(j.cfg.NodeID)
+		isReached := status.LastContact.After(start)
+		switch {
+		case isListed && status.Voter:
 			return nil
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return fmt.Errorf("admitted to cluster %s, but not a voter yet: check that the leader can reach %s ('orchctl status' there has details); the node is promoted automatically once it can",
+		case isReached && ctx.Err() != nil:
+			return fmt.Errorf("admitted to cluster %s, but not a voter yet: this node gets the log, but does not keep up, "+
+				"or the leader cannot reach its API at %s ('orchctl status' there has details); it is promoted automatically once it is healthy",
+				cluster, j.cfg.advertised(j.cfg.APIAddr))
+		case !isReached && (ctx.Err() != nil || time.Since(start) >= contactTimeout):
+			return fmt.Errorf("admitted to cluster %s, but not a voter yet: check that the leader can reach %s "+
+				"('orchctl status' there has details); the node is promoted automatically once it can",
 				cluster, j.cfg.advertised(j.cfg.RaftAddr))
 		}
 	}

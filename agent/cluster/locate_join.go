@@ -18,7 +18,10 @@ func (j *Joiner) rejoin(ctx context.Context, addr string) (api.Admission, error)
 		return api.Admission{}, err
 	}
 
-	missing, err := j.locator.introduce(ctx, member.String())
+	contactCtx, cancel := context.WithTimeout(ctx, contactTimeout)
+	defer cancel()
+
+	missing, err := j.locator.introduce(contactCtx, member.String())
 	if err == nil && len(missing) == 0 {
 		err = j.waitUntilVoter(ctx, j.identity.ClusterID())
 	}

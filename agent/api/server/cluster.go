@@ -48,11 +48,11 @@ type QuorumManager interface {
 	RemoveVoter(ctx context.Context, id string) error
 }
 
-// joinTimeout bounds init and join, which wait for their first commit.
-const joinTimeout = 20 * time.Second
+// initTimeout bounds init, which waits for its first commit.
+const initTimeout = 20 * time.Second
 
 func (s *Server) initCluster(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), joinTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), initTimeout)
 	defer cancel()
 	a, err := s.backend.Joiner.Init(ctx, s.callerName(r))
 	reply(w, a, err)
@@ -67,9 +67,7 @@ func (s *Server) join(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), joinTimeout)
-	defer cancel()
-	a, err := s.backend.Joiner.Join(ctx, body.Addr, body.Token)
+	a, err := s.backend.Joiner.Join(r.Context(), body.Addr, body.Token)
 	reply(w, a, err)
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -44,7 +45,7 @@ join on it. In a script or through ssh, redirect stdin from /dev/null.`,
 				token = text
 			}
 
-			return a.WithClient(cmd, func(ctx context.Context, c *api.Client) error {
+			return a.WithSlowClient(cmd, api.PromotionTimeout+time.Minute, func(ctx context.Context, c *api.Client) error {
 				adm, err := c.Join(ctx, args[0], token)
 				if err != nil {
 					return err
