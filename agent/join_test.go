@@ -92,7 +92,27 @@ func TestJoinWaitsLongerIfTheLeaderReachesTheNode(t *testing.T) {
 	}
 
 	giveUp()
-	if err := <-ended; err == nil || !strings.Contains(err.Error(), "this node gets the log") {
+	if err := <-ended; err == nil || !strings.Contains(err.Error(), "still catching up") {
 		t.Errorf("the join of a node that gets the log: %v", err)
 	}
+}
+
+// A client with a short timeout still learns why its join has not finished.
+func TestJoinExplainsItselfBeforeTheClientGivesUp(t *testing.T) {
+	testutil.SlowTier(t)
+	t.Parallel()
+	wan := func(c *Config) { c.Profile = "wan" } // a node must keep up for longer than the client waits
+	first, late := startNode(t, "n1", nextLoopback(), wan), startNode(t, "n2", nextLoopback(), wan)
+	created, err := first.Init(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	ctx, cancel := context.WithTimeout(t.Context(), 9*time.Second)
+	defer cancel()
+	_, err = late.Join(ctx, first.cfg.APIAddr, created.Token.Token)
+	if err == nil || !strings.Contains(err.Error(), "not a voter yet") {
+		t.Errorf("a join that outlasts its client: %v", err)
+	}
+	first.waitForNode("n2", func(n api.NodeInfo) bool { return n.Role == "voter" })
 }

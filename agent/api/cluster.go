@@ -26,12 +26,15 @@ func (c *Client) Init(ctx context.Context) (a Admission, err error) {
 	return a, c.call(ctx, http.MethodPost, "/v1/init", nil, &a)
 }
 
-// PromotionTimeout is how long a join waits for an admitted node to catch up and become a voter.
-const PromotionTimeout = 2 * time.Minute
-
-// Join makes the node join the cluster of the node at addr.
+// Join makes the node join the cluster of the node at addr. The node gives up shortly before ctx's deadline,
+// so that it can say what it was waiting for.
 func (c *Client) Join(ctx context.Context, addr, token string) (a Admission, err error) {
-	return a, c.call(ctx, http.MethodPost, "/v1/join", map[string]string{"addr": addr, "token": token}, &a)
+	path := "/v1/join"
+	if deadline, ok := ctx.Deadline(); ok {
+		wait := time.Until(deadline) - deadlineMargin
+		path += "?wait_ms=" + strconv.FormatInt(max(1, wait.Milliseconds()), 10)
+	}
+	return a, c.call(ctx, http.MethodPost, path, map[string]string{"addr": addr, "token": token}, &a)
 }
 
 // AdmitRequest is a node's request to join the cluster.

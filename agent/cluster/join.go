@@ -57,6 +57,15 @@ func (j *Joiner) Join(ctx context.Context, addr, token string) (api.Admission, e
 		return j.rejoin(ctx, addr)
 	}
 
+	a, err := j.enter(ctx, addr, token)
+	if err != nil {
+		return a, err
+	}
+	return a, j.waitUntilVoter(ctx, a.ClusterID)
+}
+
+// enter makes this node a member that does not vote yet.
+func (j *Joiner) enter(ctx context.Context, addr, token string) (api.Admission, error) {
 	j.identity.Transition.Lock()
 	defer j.identity.Transition.Unlock()
 
@@ -84,7 +93,7 @@ func (j *Joiner) Join(ctx context.Context, addr, token string) (api.Admission, e
 		return api.Admission{}, fmt.Errorf("join: %w", j.explainNoResponse(member, err))
 	}
 
-	return a.Admission, j.waitUntilVoter(ctx, a.ClusterID)
+	return a.Admission, nil
 }
 
 // waitForAdmission retries while an unreachable node holds this node's address. A machine that is
@@ -211,23 +220,20 @@ const joinDialTimeout = 5 * time.Second
 const contactTimeout = 20 * time.Second
 
 // waitUntilVoter waits until the leader has promoted this node. Only then does it add to the
-// cluster's fault tolerance. A node that the leader reaches gets more time, because it has a log to replay.
+// cluster's fault tolerance. While it hears from the leader, it may still be replaying the log.
 func (j *Joiner) waitUntilVoter(ctx context.Context, cluster string) error {
-	ctx, cancel := context.WithTimeout(ctx, api.PromotionTimeout)
-	defer cancel()
-
 	for start := time.Now(); ; backoff.Sleep(ctx, pollInterval) {
 		status := j.views.Raft.Status()
 		_, isListed := j.views.Store.View().Node(j.cfg.NodeID)
-		isReached := status.LastContact.After(start)
+		hearsLeader := time.Since(status.LastContact) < contactTimeout
 		switch {
 		case isListed && status.Voter:
 			return nil
-		case isReached && ctx.Err() != nil:
-			return fmt.Errorf("admitted to cluster %s, but not a voter yet: this node gets the log, but does not keep up, "+
+		case hearsLeader && ctx.Err() != nil:
+			return fmt.Errorf("admitted to cluster %s, but not a voter yet: this node is still catching up, "+
 				"or the leader cannot reach its API at %s ('orchctl status' there has details); it is promoted automatically once it is healthy",
 				cluster, j.cfg.advertised(j.cfg.APIAddr))
-		case !isReached && (ctx.Err() != nil || time.Since(start) >= contactTimeout):
+		case !hearsLeader && (ctx.Err() != nil || time.Since(start) >= contactTimeout):
 			return fmt.Errorf("admitted to cluster %s, but not a voter yet: check that the leader can reach %s "+
 				"('orchctl status' there has details); the node is promoted automatically once it can",
 				cluster, j.cfg.advertised(j.cfg.RaftAddr))

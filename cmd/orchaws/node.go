@@ -30,7 +30,7 @@ func newLocalNode(s *settings, log *slog.Logger) *localNode {
 const (
 	// queryTimeout limits a request to orchd, which may wait a second for other nodes.
 	queryTimeout = 10 * time.Second
-	// joinTimeout exceeds the 20 s that orchd may take to init or to be admitted. It becomes a voter by itself.
+	// joinTimeout exceeds the 20 s that orchd may take to init or to be admitted.
 	joinTimeout = 30 * time.Second
 	// probeTimeout limits a TLS handshake with another node.
 	probeTimeout = 5 * time.Second

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -48,11 +49,14 @@ type QuorumManager interface {
 	RemoveVoter(ctx context.Context, id string) error
 }
 
-// initTimeout bounds init, which waits for its first commit.
-const initTimeout = 20 * time.Second
+const (
+	// joinTimeout bounds init, which waits for its first commit, and a join without wait_ms.
+	joinTimeout = 20 * time.Second
+	maxJoinWait = time.Hour
+)
 
 func (s *Server) initCluster(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), initTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), joinTimeout)
 	defer cancel()
 	a, err := s.backend.Joiner.Init(ctx, s.callerName(r))
 	reply(w, a, err)
@@ -67,7 +71,16 @@ func (s *Server) join(w http.ResponseWriter, r *http.Request) {
 		writeError(w, err)
 		return
 	}
-	a, err := s.backend.Joiner.Join(r.Context(), body.Addr, body.Token)
+	waitMS, err := queryInt(r, "wait_ms")
+	if err != nil {
+		writeError(w, err)
+		return
+	}
+
+	wait := time.Duration(min(int64(waitMS), maxJoinWait.Milliseconds())) * time.Millisecond
+	ctx, cancel := context.WithTimeout(r.Context(), cmp.Or(wait, joinTimeout))
+	defer cancel()
+	a, err := s.backend.Joiner.Join(ctx, body.Addr, body.Token)
 	reply(w, a, err)
 }
 

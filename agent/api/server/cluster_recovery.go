@@ -29,7 +29,7 @@ func (s *Server) getRecovery(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) recoverCluster(w http.ResponseWriter, r *http.Request, o api.RecoverRequest) {
-	ctx, cancel := context.WithTimeout(r.Context(), initTimeout) // limits the initial checks
+	ctx, cancel := context.WithTimeout(r.Context(), joinTimeout) // limits the initial checks
 	defer cancel()
 	p, err := s.backend.Recoverer.Recover(ctx, o, s.callerName(r))
 	reply(w, p, err)

@@ -13,6 +13,9 @@ import (
 	"orch/cmd/orchctl/cli"
 )
 
+// joinWait lets a slow machine replay the longest log.
+const joinWait = 2 * time.Minute
+
 // Join returns 'orchctl join'.
 func (a Commands) Join() *cobra.Command {
 	var token, file string
@@ -21,8 +24,11 @@ func (a Commands) Join() *cobra.Command {
 		Long: `Join this node to an existing cluster. ADDR is the IP of a member, or the IP:PORT of its API.
 
 The join token is read from --token, --token-file or stdin. To get it, run 'orchctl token show'
-on a member; 'orchctl init' also prints it. If a join is interrupted, run the command again
-to resume it. If a node has a public address, first run 'orchctl wireguard on' or 'off' on a member.
+on a member; 'orchctl init' also prints it. If a node has a public address, first run
+'orchctl wireguard on' or 'off' on a member.
+
+The command waits until the node has caught up and votes, for at most --timeout (default 2m).
+If it is interrupted, run it again. A node that is a member by then becomes a voter by itself.
 
 On a node that is already a member, join takes no token, and tells it the new address of another
 member. That is needed if most machines have new IP addresses. Switch the old machines off first
@@ -45,7 +51,7 @@ join on it. In a script or through ssh, redirect stdin from /dev/null.`,
 				token = text
 			}
 
-			return a.WithSlowClient(cmd, api.PromotionTimeout+time.Minute, func(ctx context.Context, c *api.Client) error {
+			return a.WithSlowClient(cmd, joinWait, func(ctx context.Context, c *api.Client) error {
 				adm, err := c.Join(ctx, args[0], token)
 				if err != nil {
 					return err
