@@ -167,12 +167,12 @@ func TestDescriptorShortageIsNotBlamedOnRow(t *testing.T) {
 	p := New(Config{Node: "n1"}, nodeTurns{&turnCounter{}, "n1"}, suspects)
 	var exhausted atomic.Bool
 	exhausted.Store(true)
-	p.dialer.Control = func(string, string, syscall.RawConn) error {
+	p.cfg.Dial = dialWithControl(func(context.Context, string, syscall.RawConn) error {
 		if exhausted.Load() {
 			return fmt.Errorf("socket: %w", syscall.EMFILE)
 		}
 		return nil
-	}
+	})
 	p.SetTable(actsTable(1, startBackend(t, 1, nil)))
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -115,7 +115,7 @@ type Config struct {
 	TrustsCall func(peer netip.Addr, service string) bool
 	// Diverter takes some connections of the TLS port. It may be nil.
 	Diverter Diverter
-	// Dial connects to a row, with the settings of d. If it is nil, d is used directly.
+	// Dial connects to a row, with the settings of d, including its Control. If it is nil, d is used directly.
 	Dial func(ctx context.Context, d net.Dialer, network, addr string) (net.Conn, error)
 }
 

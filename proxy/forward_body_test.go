@@ -113,7 +113,9 @@ func TestUpstreamThatStopsReadingDoesNotBlockClient(t *testing.T) {
 	defer close(ended)
 	table := withoutBuffer(withKeepAlive(untimedTable(row)))
 	p := startProxyWith(t, Config{Node: "n1"}, &turnCounter{}, table, func(p *Proxy) {
-		p.dialer.Control = shrinkSocketBuffers
+		p.cfg.Dial = dialWithControl(func(_ context.Context, addr string, raw syscall.RawConn) error {
+			return shrinkSocketBuffers("tcp", addr, raw)
+		})
 	})
 	c := dialProxy(t, p)
 	body := randomBytes(rest + copySize - 1)

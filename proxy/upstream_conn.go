@@ -56,32 +56,6 @@ func checkIdle(fd uintptr) error {
 	return errStaleConn
 }
 
-// connect opens a connection to a row. A local shortage of file descriptors or ports is not blamed
-// on the row.
-func (p *Proxy) connect(ctx context.Context, network, addr string) (net.Conn, error) {
-	c, err := p.openSocket(ctx, network, addr)
-	if err != nil {
-		return nil, p.dialError(ctx, network, err)
-	}
-	return c, nil
-}
-
-func (p *Proxy) dialError(ctx context.Context, network string, err error) error {
-	for _, shortage := range [...]error{syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.EADDRNOTAVAIL} {
-		if errors.Is(err, shortage) {
-			return errNodeResources
-		}
-	}
-	var timeout net.Error
-	if errors.As(err, &timeout) && timeout.Timeout() && ctx.Err() == nil {
-		p.metrics.countLimit(limitDial)
-		err = &net.OpError{Op: "dial", Net: network, Err: errDialTimeout} // distinguishes this from a response timeout
-	}
-	return err
-}
-
-var errDialTimeout = errors.New("connection attempt timed out")
-
 // dial opens a connection to u.
 func (p *Proxy) dial(ctx context.Context, u *upstream) (*upstreamConn, error) {
 	c, err := p.connect(ctx, "tcp", u.Addr)
@@ -250,13 +224,6 @@ func send(fd uintptr, b []byte, flags uintptr) (int, syscall.Errno) {
 		}
 		return int(n), 0
 	}
-}
-
-func (p *Proxy) openSocket(ctx context.Context, network, addr string) (net.Conn, error) {
-	if p.cfg.Dial != nil {
-		return p.cfg.Dial(ctx, p.dialer, network, addr)
-	}
-	return p.dialer.DialContext(ctx, network, addr)
 }
 
 // idlePool is a stack of idle connections to a row. The most recently used one is reused first, so
