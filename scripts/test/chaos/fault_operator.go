@@ -38,12 +38,12 @@ func retriedCommand(name, before, command string) Fault {
 var snapshotRestored = Fault{Name: "the snapshot is restored", writesLedger: true, inject: shellAction(
 	"orchctl snapshot restore --yes /run/old.snap; orchctl get " + serviceName + " -o yaml | diff - /run/old.yaml")}
 
-// tenNodesJoined adds ten nodes, which run as processes on extra addresses of the machine. Together they get
-// as much CPU time as its own node, which would otherwise starve. On two cores, they replay a long log for minutes.
+// tenNodesJoined adds ten nodes, which run as processes on extra addresses of the machine. On two cores,
+// they may take minutes to replay a long log.
 var tenNodesJoined = shellFault("ten nodes join at once", `orchctl token rotate -q | install -m 600 /dev/stdin /run/token
 for n in $(seq 101 110); do
 	ip address add ${IP%.*}.$n/24 dev eth0
-	`+backgroundCommand("more$n")+`-p Type=notify -p CPUWeight=10 -p User=nobody -p RuntimeDirectory=more$n orchd --node-id more$n --addr ${IP%.*}.$n \
+	`+backgroundCommand("more$n")+`-p Type=notify -p User=nobody -p RuntimeDirectory=more$n orchd --node-id more$n --addr ${IP%.*}.$n \
 		--profile $(grep -oP 'profile \K\w+' /etc/default/orchd) --engine process --process-image none:1=/bin/false --firewall off --registries off --socket-group '' \
 		--data-dir /run/more$n/data --socket /run/more$n/sock --proxy-addr 127.0.0.$n:7080 --metrics-addr 127.0.0.$n:7483
 done
