@@ -31,7 +31,8 @@ func (c *Client) Init(ctx context.Context) (a Admission, err error) {
 func (c *Client) Join(ctx context.Context, addr, token string) (a Admission, err error) {
 	path := "/v1/join"
 	if deadline, ok := ctx.Deadline(); ok {
-		wait := time.Until(deadline) - deadlineMargin
+		left := time.Until(deadline)
+		wait := max(left-deadlineMargin, left/2)
 		path += "?wait_ms=" + strconv.FormatInt(max(1, wait.Milliseconds()), 10)
 	}
 	return a, c.call(ctx, http.MethodPost, path, map[string]string{"addr": addr, "token": token}, &a)

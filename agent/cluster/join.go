@@ -222,10 +222,15 @@ const contactTimeout = 20 * time.Second
 // waitUntilVoter waits until the leader has promoted this node. Only then does it add to the
 // cluster's fault tolerance. While it hears from the leader, it may still be replaying the log.
 func (j *Joiner) waitUntilVoter(ctx context.Context, cluster string) error {
+	var heard time.Time // Raft forgets it when it restarts
 	for start := time.Now(); ; backoff.Sleep(ctx, pollInterval) {
 		status := j.views.Raft.Status()
+		if status.LastContact.After(heard) {
+			heard = status.LastContact
+		}
+
 		_, isListed := j.views.Store.View().Node(j.cfg.NodeID)
-		hearsLeader := time.Since(status.LastContact) < contactTimeout
+		hearsLeader := time.Since(heard) < contactTimeout
 		switch {
 		case isListed && status.Voter:
 			return nil

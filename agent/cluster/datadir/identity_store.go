@@ -15,7 +15,7 @@ type IdentityStore struct {
 	joined chan struct{} // closed once the node is in a cluster
 	// Excluded is set when the cluster continues without this node.
 	Excluded atomic.Bool
-	// Transition is held during an init, a join or a recovery, so that only one runs at a time.
+	// Transition is held during an init, an admission or a recovery, so that only one runs at a time.
 	Transition sync.Mutex
 
 	mu      sync.Mutex
