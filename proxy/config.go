@@ -116,6 +116,7 @@ type Config struct {
 	// Diverter takes some connections of the TLS port. It may be nil.
 	Diverter Diverter
 	// Dial connects to a row, with the settings of d, including its Control. If it is nil, d is used directly.
+	// A timeout cancels ctx with the cause os.ErrDeadlineExceeded.
 	Dial func(ctx context.Context, d net.Dialer, network, addr string) (net.Conn, error)
 }
 

@@ -54,7 +54,7 @@ func (p *Proxy) openSocket(ctx context.Context, network, addr string) (conn net.
 
 	timeout := time.AfterFunc(p.cfg.DialTimeout, func() {
 		if raw := socket.Load(); raw == nil || !isEstablished(*raw) {
-			cancel(errDialTimeout)
+			cancel(os.ErrDeadlineExceeded)
 		}
 	})
 	defer timeout.Stop()
@@ -64,7 +64,7 @@ func (p *Proxy) openSocket(ctx context.Context, network, addr string) (conn net.
 	} else {
 		conn, err = d.DialContext(ctx, network, addr)
 	}
-	if errors.Is(err, context.Canceled) && context.Cause(ctx) == errDialTimeout {
+	if errors.Is(err, context.Canceled) && context.Cause(ctx) == os.ErrDeadlineExceeded {
 		return nil, os.ErrDeadlineExceeded
 	}
 	return conn, err

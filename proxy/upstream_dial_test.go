@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"os"
 	"syscall"
 	"testing"
 	"time"
@@ -50,6 +51,9 @@ func TestConnectionThatIsNotMadeTimesOut(t *testing.T) {
 	t.Parallel()
 	neverConnect := func(ctx context.Context, _ string, _ syscall.RawConn) error {
 		<-ctx.Done()
+		if cause := context.Cause(ctx); cause != os.ErrDeadlineExceeded {
+			t.Errorf("Config.Dial was canceled with %v, want a timeout", cause)
+		}
 		return ctx.Err()
 	}
 

@@ -1,6 +1,7 @@
 package nodehealth
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -58,7 +59,7 @@ func (m *Monitor) Dial(ctx context.Context, d net.Dialer, network, addr string) 
 	conn, err := m.cfg.Dial(ctx, d, network, addr)
 	if err == nil {
 		m.dials.recordSuccess(addr)
-	} else if !errors.Is(ctx.Err(), context.Canceled) && mayBeNetworkFault(err) {
+	} else if mayBeNetworkFault(cmp.Or(context.Cause(ctx), err)) { // the proxy's timeout is a cause
 		m.dials.recordFailure(addr)
 	}
 	return conn, err
