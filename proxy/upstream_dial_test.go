@@ -30,12 +30,16 @@ func dialWithControl(control func(ctx context.Context, addr string, raw syscall.
 func TestConnectionThatIsNoticedLateIsUsed(t *testing.T) {
 	t.Parallel()
 	const timeout = 500 * time.Millisecond
-	connectAndStall := func(_ context.Context, addr string, raw syscall.RawConn) error {
-		defer time.Sleep(2 * timeout)
+	connectAndStall := func(ctx context.Context, addr string, raw syscall.RawConn) error {
+		stall, cancel := context.WithTimeout(ctx, 2*timeout)
+		defer cancel()
+
 		to := netip.MustParseAddrPort(addr)
-		return raw.Control(func(fd uintptr) {
+		err := raw.Control(func(fd uintptr) {
 			unix.Connect(int(fd), &unix.SockaddrInet4{Addr: to.Addr().As4(), Port: int(to.Port())}) // EINPROGRESS
 		})
+		<-stall.Done()
+		return err
 	}
 
 	row := startBackend(t, 1, nil)
