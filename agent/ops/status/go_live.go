@@ -37,6 +37,9 @@ func goLiveNotes(v *fsm.State, reports map[string]api.Report, dnsName string) []
 	if dnsName == "" && lacksDomain(v) {
 		add("no-domain", "no service has a domain: add 'hosts' to a web service, and run 'orchctl apply'")
 	}
+	if lacksCertificates(v) {
+		add("no-certificate", "the cluster has no certificate for its domains: for HTTPS, run 'orchctl cert auto letsencrypt'")
+	}
 	if len(members) < faultTolerantNodes {
 		add("too-few-nodes", "surviving the loss of a node takes three: run 'orchctl setup USER@NODE USER@NEW…'")
 	}
@@ -77,4 +80,10 @@ func lacksDomain(v *fsm.State) bool {
 	hasHost := func(sv fsm.Service) bool { return len(sv.Spec.AllHosts()) > 0 }
 	hasName := slices.ContainsFunc(v.Services, hasHost) || len(v.Certificates) > 0 || len(v.DNS.Records) > 0
 	return slices.ContainsFunc(v.Services, isWeb) && !hasName
+}
+
+// lacksCertificates reports whether a public web service has a name, but no certificate was uploaded or will be ordered.
+func lacksCertificates(v *fsm.State) bool {
+	isNamedWeb := func(sv fsm.Service) bool { return sv.Spec.Public() && !sv.Removing && len(sv.Spec.AllHosts()) > 0 }
+	return v.ACME.Directory == "" && len(v.Certificates) == 0 && slices.ContainsFunc(v.Services, isNamedWeb)
 }

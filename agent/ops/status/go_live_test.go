@@ -24,6 +24,7 @@ func liveState() *fsm.State {
 		Services: []fsm.Service{
 			{Name: "web", Spec: appspec.Spec{Name: "web", Project: "shop", Hosts: []string{"shop.example.com"}}},
 		},
+		ACME:             fsm.ACME{Directory: "https://acme.example.com/directory"},
 		BackupRepository: &fsm.BackupRepository{Location: "/backups"},
 		Notifications: fsm.Notifications{
 			Targets: []fsm.NotifyTarget{{Format: fsm.NotifySlack}, {Format: fsm.NotifyHeartbeat}},
@@ -36,7 +37,7 @@ func bareState() *fsm.State {
 	v := liveState()
 	v.Nodes = v.Nodes[:1]
 	v.Services[0].Spec.Hosts = nil
-	v.BackupRepository, v.Notifications = nil, fsm.Notifications{}
+	v.ACME, v.BackupRepository, v.Notifications = fsm.ACME{}, nil, fsm.Notifications{}
 	return v
 }
 
@@ -72,6 +73,9 @@ func TestNothingThatIsThereIsNamedAsMissing(t *testing.T) {
 		"one without host": func(v *fsm.State) { v.Services = append(v.Services, fsm.Service{Name: "www"}) },
 		"own certificate": func(v *fsm.State) {
 			v.Services[0].Spec.Hosts, v.Certificates = nil, []fsm.Certificate{{Uploaded: true}}
+		},
+		"own certificate without ACME": func(v *fsm.State) {
+			v.ACME, v.Certificates = fsm.ACME{}, []fsm.Certificate{{Uploaded: true}}
 		},
 		"managed records": func(v *fsm.State) { v.Services[0].Spec.Hosts, v.DNS.Records = nil, []fsm.DNSRecord{{}} },
 	} {
@@ -120,6 +124,7 @@ func TestEachMissingItemIsNamed(t *testing.T) {
 		"no-notifications": func(v *fsm.State) { v.Notifications.Targets = v.Notifications.Targets[1:] },
 		"no-heartbeat":     func(v *fsm.State) { v.Notifications.Targets = v.Notifications.Targets[:1] },
 		"no-domain":        func(v *fsm.State) { v.Services[0].Spec.Hosts = nil },
+		"no-certificate":   func(v *fsm.State) { v.ACME = fsm.ACME{} },
 		"too-few-nodes":    func(v *fsm.State) { v.Nodes[2].Status = fsm.NodeLeft },
 	} {
 		t.Run(string(code), func(t *testing.T) {
