@@ -70,7 +70,8 @@ func (j *Joiner) enter(ctx context.Context, addr, token string) (api.Admission, 
 	defer j.identity.Transition.Unlock()
 
 	if id := j.identity.ClusterID(); id != "" {
-		return api.Admission{}, fmt.Errorf("%w: %s; to move it to another cluster, run 'orchctl leave' first; "+
+		return api.Admission{}, fmt.Errorf("%w: %s; an interrupted join finishes by itself, which 'orchctl node ls' shows; "+
+			"to move the node to another cluster, run 'orchctl leave' first; "+
 			"to tell it the new address of another member, leave out the token", api.ErrMember, id)
 	}
 
