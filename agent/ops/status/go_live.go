@@ -3,6 +3,7 @@ package status
 import (
 	"net/netip"
 	"slices"
+	"strings"
 
 	"orch/agent/api"
 	"orch/fsm"
@@ -37,8 +38,8 @@ func goLiveNotes(v *fsm.State, reports map[string]api.Report, dnsName string) []
 	if dnsName == "" && lacksDomain(v) {
 		add("no-domain", "no service has a domain: add 'hosts' to a web service, and run 'orchctl apply'")
 	}
-	if lacksCertificates(v) {
-		add("no-certificate", "the cluster has no certificate for its domains: for HTTPS, run 'orchctl cert auto letsencrypt'")
+	if lacksCertificates(v, reports) {
+		add("no-certificate", "no domain has a certificate: unless a load balancer serves HTTPS, run 'orchctl cert auto letsencrypt'")
 	}
 	if len(members) < faultTolerantNodes {
 		add("too-few-nodes", "surviving the loss of a node takes three: run 'orchctl setup USER@NODE USER@NEW…'")
@@ -82,8 +83,17 @@ func lacksDomain(v *fsm.State) bool {
 	return slices.ContainsFunc(v.Services, isWeb) && !hasName
 }
 
-// lacksCertificates reports whether a public web service has a name, but no certificate was uploaded or will be ordered.
-func lacksCertificates(v *fsm.State) bool {
-	isNamedWeb := func(sv fsm.Service) bool { return sv.Spec.Public() && !sv.Removing && len(sv.Spec.AllHosts()) > 0 }
-	return v.ACME.Directory == "" && len(v.Certificates) == 0 && slices.ContainsFunc(v.Services, isNamedWeb)
+// lacksCertificates reports whether HTTPS is not set up at all, although 'cert auto' would order for a domain.
+func lacksCertificates(v *fsm.State, reports map[string]api.Report) bool {
+	if v.ACME.Directory != "" || len(v.Certificates) > 0 {
+		return false
+	}
+	for _, r := range reports {
+		if r.TLS != nil && (r.TLS.Off || r.TLS.File != nil) {
+			return false
+		}
+	}
+
+	isDomain := func(name string) bool { return strings.Contains(name, ".") }
+	return slices.ContainsFunc(v.ACMENames(v.Stamp), isDomain)
 }

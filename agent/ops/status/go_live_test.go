@@ -77,6 +77,9 @@ func TestNothingThatIsThereIsNamedAsMissing(t *testing.T) {
 		"own certificate without ACME": func(v *fsm.State) {
 			v.ACME, v.Certificates = fsm.ACME{}, []fsm.Certificate{{Uploaded: true}}
 		},
+		"no name that a CA signs": func(v *fsm.State) {
+			v.ACME, v.Services[0].Spec.Hosts = fsm.ACME{}, []string{"localhost", "192.0.2.1", "*.example.com"}
+		},
 		"managed records": func(v *fsm.State) { v.Services[0].Spec.Hosts, v.DNS.Records = nil, []fsm.DNSRecord{{}} },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -91,6 +94,15 @@ func TestNothingThatIsThereIsNamedAsMissing(t *testing.T) {
 		v.Services[0].Spec.Hosts = nil
 		wantNoteCodes(t, goLiveNotes(v, nil, "shop.example.com"))
 	})
+}
+
+func TestCertificateIsNotMissingIfANodeIsConfiguredWithout(t *testing.T) {
+	v := liveState()
+	v.ACME = fsm.ACME{}
+	for _, tls := range []*api.TLSReport{{Off: true}, {File: &api.FileCertificate{}}} {
+		wantNoteCodes(t, goLiveNotes(v, map[string]api.Report{"n1": {TLS: tls}}, ""))
+	}
+	wantNoteCodes(t, goLiveNotes(v, map[string]api.Report{"n1": {TLS: &api.TLSReport{}}}, ""), "no-certificate")
 }
 
 func TestRepositoryIsOnANodeOnlyIfThatNodeReportsIt(t *testing.T) {

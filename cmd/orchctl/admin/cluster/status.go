@@ -198,7 +198,7 @@ func healthSentence(s api.Status) string {
 		if i.What == "node" && i.Subject != "" {
 			problems = append(problems, "node "+i.Subject+" is down")
 		} else if i.Node != "" {
-			problems = append(problems, "node "+i.Node+" has a problem: "+cli.DisplayName(i.What))
+			problems = append(problems, fmt.Sprintf("node %s has the problem %q", i.Node, cli.DisplayName(i.What)))
 		} else {
 			problems = append(problems, strings.TrimSpace(cli.DisplayName(i.What)+" "+i.Subject)+" has a problem")
 		}

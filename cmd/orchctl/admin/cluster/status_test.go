@@ -103,6 +103,8 @@ func TestStatusBeginsWithHealth(t *testing.T) {
 		"The cluster needs attention (node n2 is down, web is unhealthy): follow the advice below.": {
 			Services: web(api.StateUnhealthy, "n2 is dead"), Impaired: []api.Impairment{{What: "node", Subject: "n2"}}},
 		"The cluster needs attention (node n2 is down): tell an administrator.": {Nodes: []api.NodeInfo{{ID: "n2", Status: fsm.NodeDead}}},
+		`The cluster needs attention (node n3 has the problem "cut off"): follow the advice below.`: {
+			Impaired: []api.Impairment{{What: "cut off", Node: "n3"}}},
 		"This node is excluded from the cluster, and shows its last known state: follow the advice below.": {
 			Impaired: []api.Impairment{{What: "excluded"}}},
 		"The cluster needs attention (the last update of web failed): run 'orchctl describe web'.": {Services: []api.ServiceStatus{

@@ -28,8 +28,7 @@ on a member; 'orchctl init' also prints it. If a node has a public address, firs
 'orchctl wireguard on' or 'off' on a member.
 
 The command waits until the node has caught up and votes, for at most --timeout (default 2m).
-If it is interrupted, run it again. If it then says that the node is already in a cluster, the
-node becomes a voter by itself.
+If it is interrupted, run it again. A node that was admitted says so, and becomes a voter by itself.
 
 On a node that is already a member, join takes no token, and tells it the new address of another
 member. That is needed if most machines have new IP addresses. Switch the old machines off first
